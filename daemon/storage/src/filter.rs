@@ -77,9 +77,13 @@ impl Filters {
         self.of(partition).lock().misses += 1;
     }
 
+    pub fn has_room_for(&self, records: u64) -> bool {
+        records <= self.words_max * WORD_BITS / BITS_PER_RECORD_MIN
+    }
+
     /// Whether a new filter pays for a partition with so many records.
     pub fn is_due(&self, partition: PartitionId, records: u64) -> bool {
-        records <= self.words_max * WORD_BITS / BITS_PER_RECORD_MIN
+        self.has_room_for(records)
             && self.of(partition).lock().misses >= MISSES_MIN.max(records / RECORDS_PER_MISS)
     }
 
@@ -93,10 +97,10 @@ impl Filters {
         };
     }
 
-    /// The keys that the table had at [`Self::begin`] are added.
+    /// The keys that the table had at [`Self::begin`] are added. A filter that was never begun stays unused.
     pub fn complete(&self, partition: PartitionId) {
         let mut filter = self.of(partition).lock();
-        (filter.is_complete, filter.misses) = (true, 0);
+        (filter.is_complete, filter.misses) = (!filter.words.is_empty(), 0);
     }
 }
 

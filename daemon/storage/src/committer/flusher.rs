@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 
 use super::applier::Applier;
-use crate::core::{Core, filtering::Filtered};
+use crate::core::Core;
 
 /// The flusher wakes at the first of these shares of the memtable's limit, in percent, and flushes down to
 /// the second.
@@ -70,15 +70,13 @@ impl Flusher {
         let core = &self.core;
         while core.flusher.wait() {
             self.flush();
-            let both = |p| [(Filtered::Keys, p), (Filtered::Folders, p)];
-            let filters = (0..core.partition_count).flat_map(both);
-            for (filtered, partition) in filters.filter(|&(of, p)| core.needs_filter(of, p)) {
-                let begin = |_| core.begin_filter(filtered, partition);
+            for partition in (0..core.partition_count).filter(|&p| core.needs_filters(p)) {
+                let begin = |_| core.begin_filters(partition);
                 if !self.goes_on() || self.applier.between_batches(begin).is_none() {
                     break;
                 }
                 // a read of the damaged record reports it
-                if let Err(e) = core.complete_filter(filtered, partition, || self.goes_on()) {
+                if let Err(e) = core.complete_filters(partition, || self.goes_on()) {
                     tracing::debug!("no filter for partition {partition}: {}", e.why());
                 }
                 self.flush();

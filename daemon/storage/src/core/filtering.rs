@@ -1,4 +1,6 @@
 //! What the Bloom filters of a partition hold: its keys, for lookups, and their outer folders, for listings.
+//!
+//! One scan builds both, so a store that has taken many writes serves its first listing from a filter.
 
 use std::sync::atomic::Ordering;
 
@@ -15,12 +17,6 @@ use crate::{filter::Filters, table::TableError};
 /// Deeper folders would fill the filter, and rarely contain keys in all partitions.
 const FOLDER_DEPTH: usize = 4;
 
-#[derive(Clone, Copy)]
-pub(crate) enum Filtered {
-    Keys,
-    Folders,
-}
-
 /// With a seed, so that a false positive does not repeat in all partitions.
 fn folder_hash(partition: PartitionId, folder: &str) -> u64 {
     xxh3_64_with_seed(folder.as_bytes(), partition.into())
@@ -31,29 +27,21 @@ fn innermost_folder(prefix: &str) -> Option<&str> {
 }
 
 impl Core {
-    fn filters_of(&self, filtered: Filtered) -> &Filters {
-        match filtered {
-            Filtered::Keys => &self.filters,
-            Filtered::Folders => &self.folder_filters,
-        }
+    fn both_filters(&self) -> [&Filters; 2] {
+        [&self.filters, &self.folder_filters]
     }
 
-    fn add_to(&self, filtered: Filtered, partition: PartitionId, key: &Key) {
-        match filtered {
-            Filtered::Keys => self.filters.add(partition, key.hash()),
-            Filtered::Folders => {
-                for folder in folder::enclosing(key.as_str()).take(FOLDER_DEPTH) {
-                    (self.folder_filters).add(partition, folder_hash(partition, folder));
-                }
-            }
+    fn add_to_both(&self, partition: PartitionId, key: &Key) {
+        self.filters.add(partition, key.hash());
+        for folder in folder::enclosing(key.as_str()).take(FOLDER_DEPTH) {
+            (self.folder_filters).add(partition, folder_hash(partition, folder));
         }
     }
 
     /// To be called before the table gets the key. Returns the item key.
     pub(super) fn add_to_filters(&self, key: &Key) -> Vec<u8> {
         let partition = partition_of_hash(key.hash(), self.partition_count);
-        self.add_to(Filtered::Keys, partition, key);
-        self.add_to(Filtered::Folders, partition, key);
+        self.add_to_both(partition, key);
         item_key(partition, key.as_str().as_bytes())
     }
 
@@ -71,13 +59,13 @@ impl Core {
     pub fn note_absent_prefix(&self, partition: PartitionId, prefix: &str) {
         // of another prefix, even an exact filter would not have known that
         if innermost_folder(prefix) == Some(prefix) {
-            self.note_miss(Filtered::Folders, partition);
+            self.note_miss(&self.folder_filters, partition);
         }
     }
 
-    pub(super) fn note_miss(&self, filtered: Filtered, partition: PartitionId) {
-        self.filters_of(filtered).note_miss(partition);
-        if self.needs_filter(filtered, partition) {
+    pub(super) fn note_miss(&self, filters: &Filters, partition: PartitionId) {
+        filters.note_miss(partition);
+        if filters.is_due(partition, self.records_in(partition)) {
             self.flusher.wake();
         }
     }
@@ -87,20 +75,25 @@ impl Core {
         keys.saturating_add(self.tombstones_in(partition).into())
     }
 
-    pub fn needs_filter(&self, filtered: Filtered, partition: PartitionId) -> bool {
-        (self.filters_of(filtered)).is_due(partition, self.records_in(partition))
+    pub fn needs_filters(&self, partition: PartitionId) -> bool {
+        let records = self.records_in(partition);
+        (self.both_filters().iter()).any(|filters| filters.is_due(partition, records))
     }
 
-    /// Gives the partition an empty filter. No batch may be being applied.
-    pub fn begin_filter(&self, filtered: Filtered, partition: PartitionId) {
-        (self.filters_of(filtered)).begin(partition, self.records_in(partition));
+    /// Gives the partition empty filters. No batch may be being applied.
+    pub fn begin_filters(&self, partition: PartitionId) {
+        let records = self.records_in(partition);
+        for filters in self.both_filters() {
+            if filters.has_room_for(records) {
+                filters.begin(partition, records);
+            }
+        }
     }
 
-    /// Adds the stored keys to the filter that was begun. It stays unused if the scan fails, or is
+    /// Adds the stored keys to the filters that were begun. They stay unused if the scan fails, or is
     /// stopped by `go_on`.
-    pub fn complete_filter(
+    pub fn complete_filters(
         &self,
-        filtered: Filtered,
         partition: PartitionId,
         go_on: impl Fn() -> bool,
     ) -> Result<(), TableError> {
@@ -109,9 +102,11 @@ impl Core {
                 return Ok(());
             }
             let (_, key) = split_item_key(row?.key.as_ref())?;
-            self.add_to(filtered, partition, &key);
+            self.add_to_both(partition, &key);
         }
-        self.filters_of(filtered).complete(partition);
+        for filters in self.both_filters() {
+            filters.complete(partition);
+        }
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use ringmaster_shared::{
     version::{Record, RecordVersion},
 };
 
-use super::{Core, filtering::Filtered, item_key};
+use super::{Core, item_key};
 use crate::{
     StoreConfig,
     record::{self, Brief},
@@ -61,7 +61,7 @@ impl Core {
         let item = item_key(partition, key.as_str().as_bytes());
         let row = self.table.records.row(&item)?;
         if row.is_none() {
-            self.note_miss(Filtered::Keys, partition);
+            self.note_miss(&self.filters, partition);
         }
         Ok(row)
     }
