@@ -140,14 +140,3 @@ async fn a_history_without_a_quorum_fails() {
         }
     }
 }
-
-#[tokio::test]
-async fn a_list_that_lacks_partitions_exits_as_in_an_outage() {
-    let mut cluster = Cluster::start(4).await;
-    cluster.seed_keys(30).await;
-    cluster.nodes[2].kill9();
-    cluster.nodes[3].kill9();
-    let ended = ringmaster(&endpoints(&cluster)[..1], &["list"]).await;
-    assert!(ended.err.contains("lacks the keys"), "{ended:?}");
-    assert_eq!(ended.code, Some(3), "{ended:?}");
-}

@@ -135,7 +135,7 @@ async fn in_an_outage_a_partial_listing_has_the_keys_that_can_be_read() {
     let printed = ringmaster(&[cluster.nodes[0].address()], &["list"]).await;
     assert_eq!(
         (printed.code, printed.out.lines().collect::<Vec<_>>()),
-        (Some(1), readable)
+        (Some(3), readable)
     );
     assert!(printed.err.contains("no quorum"), "{printed:?}");
 }

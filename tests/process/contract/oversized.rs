@@ -44,9 +44,15 @@ async fn sixteen_oversized_requests_at_once_are_refused_on_every_route() {
                 // the node reads this much before it refuses, so that no reset hides the response
                 None => vec![format!(r#"{{"value":"{}"}}"#, "x".repeat(2 << 20))],
             };
+            let is_conditional = path.ends_with("}/put") || path.ends_with("}/delete");
+            let headers = if is_conditional {
+                "If-Match: *\r\n"
+            } else {
+                ""
+            };
             let (method, path) = (method.to_uppercase(), path.replace("{key}", "k"));
             for (n, body) in bodies.iter().enumerate() {
-                let send = |_| raw::request(port, &method, &path, "", body.as_bytes());
+                let send = |_| raw::request(port, &method, &path, headers, body.as_bytes());
                 for reply in join_all((0..AT_ONCE).map(send)).await {
                     assert!(reply.body.len() < 1000, "{method} {path}: a long response");
                     let status = if n == 0 { 413 } else { 400 };
