@@ -26,7 +26,7 @@ use ringmaster_client::{
 use ringmaster_ops::{
     cluster::Target,
     collect::{collector::ask_each, connect},
-    data::backup::restore,
+    data::restore,
     format::plural,
     operations::procedure::{
         Gate,

@@ -6,6 +6,7 @@
 
 pub mod admin;
 pub mod background;
+pub mod change_sets;
 pub mod contents;
 pub mod data;
 pub mod engine;

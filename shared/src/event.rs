@@ -87,6 +87,7 @@ pub enum EventCode {
     ClusterAdopted,
     RestartAbandoned,
     CertificateLoaded,
+    ChangeSetEnded,
     #[serde(other)]
     Other,
 }

@@ -15,6 +15,13 @@ use crate::id::{PartitionId, TextVisitor};
 /// Longest accepted key, in bytes of UTF-8.
 pub const KEY_MAX_BYTES: usize = 1024;
 
+/// The nodes keep their change sets in keys that begin with this. No client can read, write or list those.
+pub const HIDDEN_PREFIX: &str = "ringmaster:change-sets/";
+
+pub fn is_hidden(key: &str) -> bool {
+    key.starts_with(HIDDEN_PREFIX)
+}
+
 /// Partitions of a new cluster. A power of two; cannot change later.
 pub const PARTITION_COUNT_DEFAULT: u16 = 256;
 

@@ -39,6 +39,13 @@ pub fn rollback_window_advice() -> String {
     )
 }
 
+/// Why a cluster with these nodes of the previous release begins no change set.
+pub fn change_set_refusal(older: impl Display) -> String {
+    format!(
+        "change sets need {CURRENT} on every node, but {PREVIOUS} runs on {older}: finish the upgrade, or use the console of {PREVIOUS} until then"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,6 @@
 //! Today's binaries with the real binaries of the latest release.
 
+mod change_sets;
 mod consoles;
 mod features;
 mod history;

@@ -28,7 +28,11 @@ pub use ringmaster_shared::api::versions::{
     ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, PastState, PurgeResponse,
     VersionsQuery, VersionsResponse,
 };
-use ringmaster_shared::{json_text::JsonText, version::ValueType};
+use ringmaster_shared::{
+    api::change_sets::{PlannedValue, PlannedWrite},
+    json_text::JsonText,
+    version::ValueType,
+};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{
@@ -220,6 +224,14 @@ impl Step {
         !now.exists && self.deleted_at.is_some_and(is_unchanged)
     }
 
+    fn recent_versions(&self) -> VersionsQuery {
+        VersionsQuery {
+            versions: Some(RECENT_VERSIONS),
+            values: true,
+            ..VersionsQuery::of(Keys::Key(self.key.clone()))
+        }
+    }
+
     /// The key that it writes.
     pub fn key(&self) -> &str {
         &self.key
@@ -247,16 +259,49 @@ impl Client {
 
     /// Puts one key back, unless it has changed since the preview. After any error, the call can be repeated.
     pub async fn revert(&self, step: &Step) -> Result<Reverted> {
-        self.revert_with(step, None).await
+        let mut context = step.deleted_at.is_none().then(|| step.context.clone());
+        for _ in 0..ATTEMPTS {
+            if let Some(context) = context.take() {
+                let value = step.target.clone().map(|to| Content::of(to.value, to.raw));
+                let mutation = Mutation {
+                    value,
+                    ..Mutation::default()
+                }
+                .with_condition(Some(Condition::Match(context)));
+                match self
+                    .write(|node| node.write::<IgnoredAny>(&step.key, &mutation))
+                    .await
+                {
+                    Err(error) if error.is(ErrorCode::PreconditionFailed) => {}
+                    written => return written.map(|_| Reverted::Done),
+                }
+            }
+            let mut found = self.history(&step.recent_versions()).await?;
+            let Some(now) = found.keys.pop().filter(|now| now.context.is_some()) else {
+                // for the reason
+                self.read(|node| node.versions(&step.key)).await?;
+                continue;
+            };
+            if holds(&now, step.target.as_ref()) {
+                return Ok(Reverted::Already);
+            }
+            if !step.is_still_deleted(&now, &found.coverage) {
+                return Ok(Reverted::Changed);
+            }
+            context = now.context;
+        }
+        Err(Error::invalid(format!(
+            "{:?} kept changing, or no quorum responded; try again",
+            step.key
+        )))
     }
 }
 
 /// See [`crate::admin`].
 #[doc(hidden)]
 impl Client {
-    /// For each step whose key is still deleted, the context that [`Client::revert`] would read for it alone. The keys
-    /// begin with `prefix`, and follow `after` in byte order.
-    pub async fn contexts_of_deleted(
+    /// For each step whose key is still deleted, its present context. One query serves all.
+    async fn contexts_of_deleted(
         &self,
         prefix: &str,
         after: Option<&str>,
@@ -295,48 +340,41 @@ impl Client {
         }
     }
 
-    /// [`Client::revert`] with a result of [`Self::contexts_of_deleted`] that was read a moment ago.
-    pub async fn revert_with(&self, step: &Step, context: Option<String>) -> Result<Reverted> {
-        let mut context =
-            context.or_else(|| step.deleted_at.is_none().then(|| step.context.clone()));
-        for _ in 0..ATTEMPTS {
-            if let Some(context) = context.take() {
-                let value = step.target.clone().map(|to| Content::of(to.value, to.raw));
-                let mutation = Mutation {
+    /// The steps as writes of a change set, each with whether its key may be as the preview saw it. The keys begin with
+    /// `prefix`, and follow `after` in byte order.
+    pub async fn planned_writes(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        steps: &[Step],
+    ) -> Result<Vec<(PlannedWrite, bool)>> {
+        let mut writes = Vec::with_capacity(steps.len());
+        for (step, mut context) in steps
+            .iter()
+            .zip(self.contexts_of_deleted(prefix, after, steps).await?)
+        {
+            if step.deleted_at.is_none() {
+                context = Some(step.context.clone());
+            } else if context.is_none() {
+                let mut found = self.history(&step.recent_versions()).await?;
+                let now = found
+                    .keys
+                    .pop()
+                    .filter(|now| step.is_still_deleted(now, &found.coverage));
+                context = now.and_then(|now| now.context);
+            }
+            let new = step
+                .target
+                .clone()
+                .map(|Target { value, raw }| PlannedValue {
                     value,
-                    ..Mutation::default()
-                }
-                .with_condition(Some(Condition::Match(context)));
-                match self
-                    .write(|node| node.write::<IgnoredAny>(&step.key, &mutation))
-                    .await
-                {
-                    Err(error) if error.is(ErrorCode::PreconditionFailed) => {}
-                    written => return written.map(|_| Reverted::Done),
-                }
-            }
-            let query = VersionsQuery {
-                versions: Some(RECENT_VERSIONS),
-                values: true,
-                ..VersionsQuery::of(Keys::Key(step.key.clone()))
-            };
-            let mut found = self.history(&query).await?;
-            let Some(now) = found.keys.pop().filter(|now| now.context.is_some()) else {
-                // for the reason
-                self.read(|node| node.versions(&step.key)).await?;
-                continue;
-            };
-            if holds(&now, step.target.as_ref()) {
-                return Ok(Reverted::Already);
-            }
-            if !step.is_still_deleted(&now, &found.coverage) {
-                return Ok(Reverted::Changed);
-            }
-            context = now.context;
+                    raw,
+                    expires_at: None,
+                });
+            let (key, may_be_unchanged) = (step.key.clone(), context.is_some());
+            let context = context.unwrap_or_default();
+            writes.push((PlannedWrite { key, context, new }, may_be_unchanged));
         }
-        Err(Error::invalid(format!(
-            "{:?} kept changing, or no quorum responded; try again",
-            step.key
-        )))
+        Ok(writes)
     }
 }

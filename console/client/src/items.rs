@@ -22,26 +22,30 @@ impl Client {
     /// The keys that begin with `prefix`, in byte order, each with its entry as from [`Self::get`].
     ///
     /// It reads pages as [`Self::list`] does, but one ahead. A value of another type is an error for its key alone, and the stream continues.
+    ///
+    /// The items have all of a change set, or nothing of it. If one changes the keys between two pages, the stream ends
+    /// with [`ErrorCode::Conflict`](crate::ErrorCode::Conflict).
     pub fn items<T: DeserializeOwned + Send + 'static>(&self, prefix: &str) -> Items<T> {
         let item = |(key, versions): (String, Versions)| {
             versions.into_typed(&key).map(|entry| (key, entry))
         };
         let pages = self
-            .value_pages(prefix, None)
+            .value_pages(prefix, None, true)
             .map_err(Error::without_effect);
         let items = pages.map_ok(move |page| stream::iter(page).map(item));
         Items(items.try_flatten().fuse().boxed())
     }
 
-    /// See [`crate::admin`].
+    /// See [`crate::admin`]. Unless `is_whole`, it does not wait for a change set, and may show a part of one.
     #[doc(hidden)]
     pub fn value_pages(
         &self,
         prefix: &str,
         cursor: Option<String>,
+        is_whole: bool,
     ) -> BoxStream<'static, Result<Page>> {
-        let read = |client: Self, prefix: String, cursor: Option<String>| async move {
-            let page = client.read(|node| node.values(&prefix, cursor.as_deref()));
+        let read = move |client: Self, prefix: String, cursor: Option<String>| async move {
+            let page = client.read(|node| node.values(&prefix, cursor.as_deref(), is_whole));
             (page.await, client, prefix, cursor)
         };
         let first = read(self.clone(), prefix.to_owned(), cursor).boxed();

@@ -3,6 +3,7 @@
 //! A node of the previous release refuses what it does not know. Its `OpenAPI` document then decides whether it lacks
 //! the feature. So a current node costs no extra request, and no cached answer outlives an upgrade.
 
+mod change_sets;
 mod cluster;
 mod data;
 mod history;

@@ -1,8 +1,13 @@
-//! Work on the users' keys: backups, imports, syncs, searches, deletes, history, locks and watches.
+//! Work on the users' keys. The modules have one order, which `layers.rs` checks:
+//!
+//! 1. formats, which know no cluster: `archive`, `key_lines`, `diff`, `exclusions`;
+//! 2. `bulk`, which reads and writes many keys, and `change_sets`, which writes them together;
+//! 3. one for each task, such as `backup`, `restore`, `sync`, `history`, `revert` and `delete`.
 
 pub mod archive;
 pub mod backup;
 pub mod bulk;
+pub mod change_sets;
 pub mod delete;
 pub mod diff;
 pub mod exclusions;
@@ -10,6 +15,9 @@ pub mod history;
 pub mod key_lines;
 pub mod lifetime;
 pub mod lock;
+pub mod redis_import;
+pub mod restore;
+pub mod revert;
 pub mod search;
 pub mod siblings;
 pub mod sync;

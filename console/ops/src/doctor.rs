@@ -8,6 +8,7 @@ mod access_rules;
 mod backlog_rules;
 mod case;
 mod causes;
+mod change_set_rules;
 pub mod check;
 mod clock_rules;
 mod cluster_rules;
@@ -81,7 +82,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
 }
 
 /// In the order of urgency. A rule sees only the cluster, and no finding of another.
-const RULES: [fn(&Case) -> Vec<Finding>; 21] = [
+const RULES: [fn(&Case) -> Vec<Finding>; 22] = [
     link_rules::check,
     return_rules::check,
     path_rules::check,
@@ -101,6 +102,7 @@ const RULES: [fn(&Case) -> Vec<Finding>; 21] = [
     uniform_rules::check,
     config_file_rules::check,
     usage_rules::check,
+    change_set_rules::check,
     problem_rules::check,
     procedure_rules::check,
 ];

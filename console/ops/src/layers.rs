@@ -31,6 +31,35 @@ fn no_folder_imports_one_above_it() {
     assert!(imports > 0, "no import was found");
 }
 
+#[test]
+fn no_module_of_data_imports_one_above_it() {
+    #[rustfmt::skip]
+    const ORDER: [&str; 19] = [
+        "sync", "revert", "history", "delete", "restore", "backup", "redis_import", "search", "siblings", "lock", "watch",
+        "lifetime", "value",
+        "change_sets", "bulk",
+        "archive", "key_lines", "diff", "exclusions",
+    ];
+    let rank = |name: &str| ORDER.iter().position(|module| *module == name);
+    let mut imports = 0;
+    for source in sources::of_crate(env!("CARGO_MANIFEST_DIR")) {
+        let Some(module) = source.module_in("data") else {
+            continue;
+        };
+        let own = rank(module).unwrap_or_else(|| panic!("{module} has no place in ORDER"));
+        for used in source.imports_in("data").into_iter().filter_map(rank) {
+            assert!(
+                used >= own,
+                "{} imports {}",
+                source.path.display(),
+                ORDER[used]
+            );
+            imports += 1;
+        }
+    }
+    assert!(imports > 0, "no import was found");
+}
+
 /// Every request of the client is a future.
 #[test]
 fn the_doctor_and_the_state_of_the_cluster_send_no_request() {

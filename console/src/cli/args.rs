@@ -35,7 +35,7 @@ use clap::{
     parser::ValueSource,
 };
 use clap_complete::Shell;
-use ringmaster_ops::data::archive::redis::credentials_in;
+use ringmaster_ops::data::redis_import::credentials_in;
 use ringmaster_shared::time;
 
 pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};

@@ -3,7 +3,9 @@
 use std::{fmt::Display, io, process::ExitCode};
 
 use ringmaster_client::{Error as ClientError, Outcome};
-use ringmaster_ops::{operations::procedure::Refusal, setup};
+use ringmaster_ops::{
+    cluster::release::Unsupported, data::bulk, operations::procedure::Refusal, setup,
+};
 
 use crate::{
     exit::{self, Exit},
@@ -39,6 +41,15 @@ impl CliError {
     pub fn of_setup(error: anyhow::Error) -> Self {
         if error.is::<setup::Refused>() {
             Self::refused(error)
+        } else {
+            Self::Other(error)
+        }
+    }
+
+    /// The error of a command that changes many keys.
+    pub fn of_bulk(error: anyhow::Error) -> Self {
+        if error.is::<bulk::Refused>() || error.is::<Unsupported>() {
+            Self::refused(format!("{error:#}"))
         } else {
             Self::Other(error)
         }

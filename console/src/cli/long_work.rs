@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringmaster_ops::{data::backup::Observer, format};
+use ringmaster_ops::{data::bulk::Observer, format};
 
 use crate::output::{notice, report, show_progress};
 

@@ -86,11 +86,7 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     } else {
         &common.access
     };
-    let connect = match verb {
-        BatchVerb::Revert(_) => connect::reverting,
-        _ => connect::client,
-    };
-    let client = match connect(&common.endpoints, access) {
+    let client = match connect::client(&common.endpoints, access) {
         Ok(client) if is_cluster_wide(verb) => one_cluster::without_foreign_nodes(&client).await,
         Ok(client) if asks_one_node(verb) => match Cluster::one_side(&client, notice).await {
             Ok(side) => side,
@@ -239,7 +235,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Sync(args) if args.check => reads(sync::run(client, common, args)).interruptible(),
         V::Sync(args) => changes_if(args.yes, sync::run(client, common, args))
             .or_plans()
-            .interruptible(),
+            .ends_at_a_signal(false),
         V::Watch(args) => reads(watch::run(client, args)).reads_keys().refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),

@@ -4,13 +4,15 @@
 
 use std::{future::pending, time::Duration};
 
+use anyhow::Context;
 use futures_util::StreamExt;
 use rand::seq::IndexedRandom;
 use ringmaster_client::{
     Client, Lock,
-    admin::{Access, Names},
+    admin::{Access, Content, Names},
 };
-use ringmaster_ops::collect::connect::provider;
+use ringmaster_ops::{collect::connect::provider, data::change_sets};
+use ringmaster_shared::api::change_sets::{BeginRequest, PlannedWrite, UploadRequest};
 use serde_json::Value;
 use tokio::{
     sync::watch,
@@ -69,16 +71,38 @@ pub async fn deploy_badly(client: Client, nodes: Serving) {
     /// It comes so long after the start, so that its changes stand apart in the history.
     const DELAY: Duration = Duration::from_secs(10);
     sleep(DELAY).await;
-    let mut left = examples::bad_deploy();
-    while let Some((key, value)) = left.last() {
+    loop {
         let node = client.with_endpoints(&nodes.borrow());
-        let is_stored = matches!(node.get::<Value>(key).await, Ok(Some(_)));
-        if is_stored && node.put(key, value).await.is_ok() {
-            left.pop();
-        } else {
-            sleep(PAUSE).await;
+        if deploy(&node).await.is_ok() {
+            return;
         }
+        sleep(PAUSE).await;
     }
+}
+
+/// Fails while the example keys are not stored yet.
+async fn deploy(client: &Client) -> anyhow::Result<()> {
+    let request = BeginRequest {
+        prefix: "config/prod/".to_owned(),
+        name: Some("pipeline-4711".to_owned()),
+        ..BeginRequest::default()
+    };
+    let set = client.read(|node| node.begin_change_set(&request)).await?;
+    let mut entries = Vec::new();
+    for (key, value) in examples::bad_deploy() {
+        let stored = client.get::<Value>(&key).await?.context("not stored yet")?;
+        let new = Some(change_sets::planned(&Content::Json(value.into()).into()));
+        let context = stored.context.to_string();
+        entries.push(PlannedWrite { key, context, new });
+    }
+    let part = UploadRequest { entries };
+    client
+        .read(|node| node.upload_plan(&set.id, 0, &part))
+        .await?;
+    client
+        .read(|node| node.commit_change_set(&set.id, 1))
+        .await?;
+    Ok(())
 }
 
 /// Runs `work` at a node for as long as that node serves.

@@ -25,6 +25,7 @@ use ringmaster_ops::{
         progress::{ProcedureCommand, Progress},
     },
 };
+use ringmaster_shared::api::change_sets::{ChangeSet, PlanEntry};
 use ringmaster_shared::{
     api::{
         contents::PrefixSize,
@@ -60,6 +61,8 @@ pub enum Msg {
     /// The answer to [`Op::Sizes`]: empty after a failure, and `None` if the node's version reports no sizes.
     Sizes(u64, Vec<PrefixSize>),
     History(u64, Result<Changes, String>),
+    /// The answer to [`Op::Plan`].
+    Plan(u64, Result<Vec<PlanEntry>, String>),
     Folder(u64, folder::FolderRequest, Box<folder::FolderAnswer>),
     /// The answer to [`Op::Follow`].
     Followed(Box<DataAnswer>),
@@ -138,6 +141,8 @@ pub enum Op {
     /// Read the sizes of this folder's subfolders, in place of those on their way.
     Sizes(String),
     History(history::Wanted),
+    /// Read the first keys of a change set.
+    Plan(Box<ChangeSet>),
     Folder(folder::FolderRequest),
     /// Read a report for the top screen, in place of the one of its kind that is on its way.
     Top(top::Request),

@@ -25,7 +25,7 @@ use ringmaster_ops::{
         Collector, connect,
         link::driver::{self, LinkHandle},
     },
-    data::history::plan,
+    data::revert::plan,
     operations::{
         merge::{self, Sides},
         order::NodeOrder,

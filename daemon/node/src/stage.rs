@@ -6,7 +6,7 @@
 use std::{ops::Deref, sync::Arc};
 
 use ringd_gossip::GossipHandle;
-use ringd_replication::{coordinator::Coordinator, replica::LocalReplica};
+use ringd_replication::{change_sets::ChangeSets, coordinator::Coordinator, replica::LocalReplica};
 use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
 use tokio::sync::watch;
@@ -44,6 +44,7 @@ pub struct Running {
     pub opened: Opened,
     pub gossip: GossipHandle,
     pub coordinator: Coordinator,
+    pub change_sets: ChangeSets,
 }
 
 impl Deref for Running {

@@ -15,8 +15,14 @@ use ringd_base::{
 };
 use ringd_gossip::{GossipHandle, GossipParts, claim};
 use ringd_replication::{
-    clock::HybridClock, coordinator::Coordinator, incoming_hints::IncomingHints,
-    incoming_merge::IncomingMerge, network::LiveNetwork, promises::Promises, replica::LocalReplica,
+    change_sets::{ChangeSetSettings, ChangeSets, Ledger},
+    clock::HybridClock,
+    coordinator::Coordinator,
+    incoming_hints::IncomingHints,
+    incoming_merge::IncomingMerge,
+    network::LiveNetwork,
+    promises::Promises,
+    replica::LocalReplica,
     watched_keys::WatchedKeys,
 };
 use ringd_rpc::peers::Peers;
@@ -120,13 +126,13 @@ pub async fn start(
     missing::resume_refusal(node).await?;
     discard_packets(&udp).map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
     announce::update_place(node);
-    let parts = gossip_parts(node, &opened, udp, cluster_id, &known);
+    let parts = gossip_parts(node, &opened, udp, cluster_id.clone(), &known);
     let gossip = {
         let _entered = gossip_runtime.enter();
         GossipHandle::start(parts, members)
     };
     gossip_started.send_replace(Some(gossip.clone()));
-    let running = run(node, opened, gossip);
+    let running = run(node, opened, gossip, &cluster_id);
     if step == Step::Return {
         workers::contact_seeds(node, &running, seeds);
     }
@@ -249,8 +255,28 @@ pub fn gossip_parts(
     }
 }
 
+pub fn change_sets(
+    node: &SharedNode,
+    coordinator: &Coordinator,
+    cluster: &ClusterId,
+) -> ChangeSets {
+    let config = &node.config;
+    let settings = ChangeSetSettings {
+        max_age: config.history.max_age,
+        bytes_per_prefix: config.history.bytes_max,
+        takeover_after: ChangeSetSettings::TAKEOVER_AFTER,
+    };
+    let ledger = Ledger::new(coordinator.clone(), cluster, config.limits.request_timeout);
+    ChangeSets::start(ledger, settings)
+}
+
 /// Starts everything that needs gossip.
-fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> {
+fn run(
+    node: &SharedNode,
+    opened: Opened,
+    gossip: GossipHandle,
+    cluster: &ClusterId,
+) -> Arc<Running> {
     let Opened { peers, replica, .. } = &opened;
     peers.set_address_book(Arc::new(GossipAddresses {
         gossip: gossip.clone(),
@@ -277,6 +303,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     );
     coordinator.lease_dots_ahead();
     let running = Arc::new(Running {
+        change_sets: change_sets(node, &coordinator, cluster),
         opened,
         gossip,
         coordinator,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringmaster_shared::{
     database::{self, RESERVED_PREFIX},
-    key::{KEY_MAX_BYTES, Key},
+    key::{HIDDEN_PREFIX, KEY_MAX_BYTES, Key, is_hidden},
 };
 
 use crate::{
@@ -76,6 +76,11 @@ impl Keyspace {
                 let why = format!(
                     "ringd does not support {what}; rename them, or select another database"
                 );
+                return Err(Error::unsupported(what, why));
+            }
+            Ok(text) if prefix.is_empty() && is_hidden(text) => {
+                let what = format!("keys that begin with {HIDDEN_PREFIX}");
+                let why = format!("{what} are reserved for ringd");
                 return Err(Error::unsupported(what, why));
             }
             Ok(text) if prefix.is_empty() => Key::new(text).ok(),

@@ -4,11 +4,13 @@
 //! - `hints`, `anti_entropy` and `transfer` bring replicas up to date.
 //! - `tombstones` removes tombstones that no replica needs any longer.
 //! - `watch` follows keys and prefixes for clients.
+//! - `change_sets` changes many keys of a prefix together.
 
 #[cfg(test)]
 extern crate self as ringd_replication; // the fixtures name this crate as other crates do
 
 pub mod anti_entropy;
+pub mod change_sets;
 pub mod clock;
 mod context;
 pub mod coordinator;

@@ -5,12 +5,14 @@
 //!   comes from another node.
 //! - At [`Event::Synced`] it has every write that was acknowledged before it joined, or more than `age` ago.
 //! - No write waits for a watcher, and a slow watcher skips states.
+//! - At [`Event::Synced`], a watcher of a prefix and its state has all of a change set, or nothing of it.
 //!
 //! `machine` and its parts decide without I/O; `driver` sends their requests. `docs/design/watch.md` has the rules.
 
 mod cache;
 mod contents;
 mod driver;
+mod gate;
 mod index;
 mod link;
 mod machine;
@@ -29,7 +31,7 @@ use bytes::Bytes;
 use ringd_base::plural::plural;
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
-    key::Key,
+    key::{Key, is_hidden},
 };
 use thiserror::Error;
 
@@ -68,7 +70,7 @@ impl Scope {
     fn contains(&self, key: &Key) -> bool {
         match self {
             Self::Key(own) => own == key,
-            Self::Prefix(prefix) => key.as_str().starts_with(prefix),
+            Self::Prefix(prefix) => key.as_str().starts_with(prefix) && !is_hidden(key.as_str()),
         }
     }
 }
@@ -118,6 +120,8 @@ pub enum Event {
         age: Duration,
     },
     Stale(Lag),
+    /// A new watcher waits for the end of a change set.
+    Waiting,
     /// The cache was the largest when the memory ran out. The last event.
     TooLarge,
 }

@@ -164,6 +164,10 @@ fn data_keys() -> OpenApiRouter<ApiState> {
         .routes(routes!(data::batch::renew))
         .routes(routes!(usage::locks))
         .routes(routes!(data::versions::versions))
+        .routes(routes!(data::change_sets::list, data::change_sets::begin))
+        .routes(routes!(data::change_sets::upload, data::change_sets::part))
+        .routes(routes!(data::change_sets::commit))
+        .routes(routes!(data::change_sets::abort))
 }
 
 /// `GET /api/v1/openapi.json`.

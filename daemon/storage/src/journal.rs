@@ -129,7 +129,8 @@ impl Journals {
     #[inline]
     pub fn covering(&self, key: &str) -> Option<usize> {
         let mut prefixes = self.config.prefixes.iter();
-        prefixes.position(|prefix| key.starts_with(prefix))
+        let covering = prefixes.position(|prefix| key.starts_with(prefix));
+        covering.filter(|_| !ringmaster_shared::key::is_hidden(key))
     }
 
     /// Called before the log grows from the entry `before` to the entry `after`.

@@ -13,6 +13,7 @@ use super::top::ClientId;
 use crate::{
     api::{
         background::BackgroundStatus,
+        change_sets::StalledChangeSet,
         procedure::{CleanRestartStatus, ProcedureStatus},
     },
     id::{Epoch, Generation, NodeId},
@@ -41,6 +42,9 @@ pub struct StatusResponse {
     /// Absent unless the commands of a Redis connection have queued, which `redis_overlap` prevents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_queues: Option<RedisQueues>,
+    /// The change sets that this node tries to apply, without progress for 10 s or more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalled_change_sets: Vec<StalledChangeSet>,
     /// Absent while no limit of an operator is in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<super::limits::ActiveLimits>,

@@ -18,8 +18,6 @@ pub const SLOW_MS: u64 = 100;
 pub const DASHBOARD_AGENT: &str = "ringmaster-dashboard";
 /// The `User-Agent` of the console's subcommands.
 pub const CONSOLE_AGENT: &str = "ringmaster";
-/// The `User-Agent` of `ringmaster revert`, by which the history tells an undo from other changes of the same token.
-pub const REVERT_AGENT: &str = "ringmaster-revert";
 /// Rows of each list, unless the request has a `limit`.
 pub const ROWS_DEFAULT: usize = 50;
 pub const ROWS_MAX: usize = 1000;

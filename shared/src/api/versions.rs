@@ -229,6 +229,9 @@ pub struct PurgeResponse {
     /// The members that may still have them, with the reason.
     #[schema(value_type = BTreeMap<String, String>)]
     pub failed: BTreeMap<NodeId, String>,
+    /// The number of change sets whose plans were deleted, so that they cannot be reverted.
+    #[serde(default)]
+    pub change_sets: u64,
 }
 
 /// The journal of one prefix on one node, in its status.

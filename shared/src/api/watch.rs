@@ -56,6 +56,8 @@ pub enum WatchEvent {
     },
     /// Instead of `synced`: the node is loading, or is behind. Changes still come.
     Stale { error: String },
+    /// Before the first `synced`: a change set is being applied to the keys, and they follow when it has ended.
+    Waiting,
     /// The last event of the stream.
     Error { code: ErrorCode, error: String },
     /// A type of a later version; clients skip it.
@@ -85,6 +87,7 @@ impl<'de> Deserialize<'de> for WatchEvent {
         let missing = D::Error::missing_field;
         Ok(match fields.r#type.as_str() {
             "reset" => Self::Reset,
+            "waiting" => Self::Waiting,
             "put" => Self::Put {
                 key: fields.key.ok_or_else(|| missing("key"))?,
                 value: fields.value,
@@ -119,6 +122,7 @@ mod tests {
     fn events_keep_their_text() {
         for line in [
             r#"{"type":"reset"}"#,
+            r#"{"type":"waiting"}"#,
             r#"{"type":"put","key":"a","value":[1.10,123456789012345678901234567890],"context":"c"}"#,
             r#"{"type":"put","key":"a","value":null,"context":"c"}"#,
             r#"{"type":"put","key":"a","context":"c"}"#,

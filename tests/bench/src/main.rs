@@ -13,8 +13,8 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `everyday.rs`, `flood.rs`, `history.rs`,
-//! `gossip.rs`, `refusals.rs`, `slow_disk.rs`, `steady.rs`, `sync.rs` and `watch.rs`.
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `deploys.rs`, `distance.rs`, `everyday.rs`,
+//! `flood.rs`, `history.rs`, `gossip.rs`, `refusals.rs`, `slow_disk.rs`, `steady.rs`, `sync.rs` and `watch.rs`.
 
 #![expect(
     clippy::disallowed_methods,
@@ -26,6 +26,7 @@ mod backup;
 mod client;
 mod counts;
 mod deletes;
+mod deploys;
 mod distance;
 mod echo;
 mod etcd;
@@ -105,6 +106,9 @@ struct Args {
     /// Only sync this number of keys between two prefixes, and a tenth of them.
     #[arg(long, value_name = "KEYS")]
     sync: Option<u64>,
+    /// Only sync and revert this number of keys, with each ringd and the ringmaster beside it.
+    #[arg(long, value_name = "KEYS")]
+    deploys: Option<usize>,
     /// Only write and delete this number of keys, and wait for tombstone GC.
     #[arg(long, value_name = "KEYS")]
     deletes: Option<u64>,
@@ -207,6 +211,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if let Some(keys) = args.sync {
         return sync::run(keys, value_bytes, &ringd, dir.path()).await;
+    }
+    if let Some(keys) = args.deploys {
+        return deploys::run(keys, &programs, dir.path()).await;
     }
     let grace = Duration::from_secs(args.grace_seconds);
     if let Some(keys) = args.deletes {

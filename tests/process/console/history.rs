@@ -23,22 +23,6 @@ pub async fn cluster() -> Cluster {
     cluster
 }
 
-/// A series is known to be whole only if the history is complete for the pause before it.
-pub async fn history_has_a_pause(all: &[String]) {
-    eventually("the history is 2 s old", GENEROUS, async || {
-        let found = succeeds(all, &words("history c:none --output=json"))
-            .await
-            .json();
-        let time = |field: &str| found[field].as_str()?.parse::<jiff::Timestamp>().ok();
-        let age = time("read_at").zip(time("complete_since"));
-        holds(
-            age.is_some_and(|(now, since)| now.duration_since(since).as_millis() > 2_100),
-            &found,
-        )
-    })
-    .await;
-}
-
 pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
@@ -293,7 +277,19 @@ async fn a_revert_takes_no_other_attempt_for_a_change() {
     )
     .await;
     let apply = ["revert", "--apply", &plan];
-    tokio::join!(succeeds(&all, &apply), succeeds(&all, &apply));
+    let (one, other) = tokio::join!(ringmaster(&all, &apply), ringmaster(&all, &apply));
+    for ended in [one, other] {
+        assert!(
+            ended.code == Some(0) || ended.err.contains("has committed first"),
+            "{ended:?}"
+        );
+    }
+    assert!(
+        succeeds(&all, &apply)
+            .await
+            .out
+            .contains("left 100 keys that had the earlier state")
+    );
 }
 
 #[tokio::test]
@@ -533,7 +529,6 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     });
     cluster.reads(1, "c:db", &json!({"pool": 20})).await;
 
-    history_has_a_pause(&all).await;
     api.put("c:other", &json!(1)).await.expect("sent");
     console.press("q\t");
     console.press("x");

@@ -1,9 +1,11 @@
 //! `ringmaster sync` and `list --values` with real nodes: what they change, print and refuse.
 
+mod change_sets;
 mod checkouts;
 mod exclusions;
 mod gate;
 mod interruptions;
+mod stalls;
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 

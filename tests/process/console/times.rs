@@ -9,7 +9,7 @@ use test_support::{
     wait::GENEROUS,
 };
 
-use super::history::{cluster, history_has_a_pause, words};
+use super::history::{cluster, words};
 
 /// Without summer time, so that its offset is known.
 const ZONE: (&str, &str) = ("TZ", "<-05>5");
@@ -28,7 +28,6 @@ const TABLES: [&str; 6] = [
 async fn prepared() -> (Cluster, Vec<String>) {
     let cluster = cluster().await;
     let all = endpoints(&cluster);
-    history_has_a_pause(&all).await;
     let lock = r#"{"holder":"h","pid":1,"command":"c","since":"2026-01-05T10:30:00.5Z","id":"9f86d081884c7d65"}"#;
     for line in ["put c:k 1", "put c:k 2", &format!("put lock:job {lock}")] {
         succeeds(&all, &words(line)).await;

@@ -4,12 +4,11 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
-    command::{self, Ended, LONG, bash, endpoints, ringmaster, ringmaster_with, succeeds},
-    dashboard::{is_well, open, quits},
+    command::{self, Ended, bash, endpoints, ringmaster, ringmaster_with, succeeds},
     wait::{GENEROUS, eventually, holds},
 };
 
-use super::history::{cluster, export, history_has_a_pause, mark, words};
+use super::history::{cluster, export, mark, words};
 
 async fn lone_node(settings: &[(&str, &str)]) -> (Cluster, Vec<String>) {
     let settings = [&[("RINGD_HISTORY_PREFIXES", "c:")], settings].concat();
@@ -31,15 +30,7 @@ async fn change(
     keys: impl IntoIterator<Item = impl ToString>,
     value: Option<Value>,
 ) {
-    change_with(cluster, &[("user-agent", agent)], keys, value).await;
-}
-
-async fn change_with(
-    cluster: &Cluster,
-    headers: &[(&str, &str)],
-    keys: impl IntoIterator<Item = impl ToString>,
-    value: Option<Value>,
-) {
+    let headers = &[("user-agent", agent)];
     let keys: Vec<String> = keys
         .into_iter()
         .map(|key| format!("c:{}", key.to_string()))
@@ -125,11 +116,11 @@ async fn one_command_undoes_the_latest_change_of_a_key() {
     );
 }
 
-/// A deploy of 600 keys between the writes of other clients. Returns what its undo must leave.
-async fn bad_deploy(cluster: &Cluster) -> Vec<(Value, Value, Value)> {
+/// A script that writes 600 keys between the writes of other clients. Returns when it began, and what its undo must leave.
+async fn bad_deploy(cluster: &Cluster) -> (String, Vec<(Value, Value, Value)>) {
     let all = endpoints(cluster);
-    history_has_a_pause(&all).await;
     change(cluster, "seed", 0..500, Some(json!("good"))).await;
+    let from = mark(&all).await;
     let mut expected = export(&all).await;
     change(cluster, "deploy", 0..300, Some(json!("bad"))).await;
     change(cluster, "person", [7, 307, 499], Some(json!("by hand"))).await;
@@ -148,15 +139,15 @@ async fn bad_deploy(cluster: &Cluster) -> Vec<(Value, Value, Value)> {
             _ => {}
         }
     }
-    expected
+    (from, expected)
 }
 
 #[tokio::test]
-async fn one_printed_command_undoes_a_series_and_spares_other_clients() {
+async fn the_undo_of_a_period_of_one_client_spares_the_others() {
     let cluster = cluster().await;
-    let (all, expected) = (endpoints(&cluster), bad_deploy(&cluster).await);
-    let listing = succeeds(&all, &words("history --prefix c:")).await;
-    let undone = paste(&cluster, &listing, "--client deploy").await;
+    let (all, (from, expected)) = (endpoints(&cluster), bad_deploy(&cluster).await);
+    let undo = format!("revert --prefix c: --client deploy --from {from} --yes");
+    let undone = ringmaster(&all, &words(&undo)).await;
     assert_eq!(undone.code, Some(0), "{undone:?}");
     for part in [
         "undo 600 changes by deploy",
@@ -168,179 +159,28 @@ async fn one_printed_command_undoes_a_series_and_spares_other_clients() {
         assert!(undone.out.contains(part), "{part}: {undone:?}");
     }
     assert_eq!(export(&all).await, expected);
-    let again = paste(&cluster, &listing, "--client deploy").await;
+    let again = ringmaster(&all, &words(&undo)).await;
     assert!(
         again.code == Some(0) && again.out.contains("restored 0 keys"),
         "{again:?}"
     );
-    let unknown = ringmaster(
-        &all,
-        &words("revert --prefix c: --series 2020-01-01T00:00:00Z --yes"),
-    )
-    .await;
-    assert!(
-        unknown.code == Some(4) && unknown.err.contains("no change is known at"),
-        "{unknown:?}"
-    );
-}
-
-#[tokio::test]
-async fn one_confirmation_undoes_a_series_in_the_dashboard() {
-    let cluster = cluster().await;
-    let (all, expected) = (endpoints(&cluster), bad_deploy(&cluster).await);
-    let mut console = open(&all);
-    console.wait_for("the cluster", LONG, |screen| is_well(screen, 3));
-    console.press(":history c:\r");
-    console.wait_for("the changes", LONG, |screen| {
-        screen.contains("History of c:…") && screen.contains("series of busy")
-    });
-    console.press(&"j".repeat(45));
-    console.wait_for("the deploy", LONG, |screen| {
-        screen.contains("U undo this series of deploy")
-    });
-    console.press("U");
-    console.wait_for("the plan", LONG, |screen| {
-        screen.contains("apply it") && screen.contains("undo 600 changes by deploy")
-    });
-    console.press("\r");
-    console.wait_for("the report", LONG, |screen| {
-        screen.contains("deleted 150 keys") && screen.contains("Enter close")
-    });
-    assert_eq!(export(&all).await, expected);
-    console.press("qq");
-    quits(&mut console);
-}
-
-#[tokio::test]
-async fn the_series_of_a_deploy_that_paused_are_named_and_undone_in_turn() {
-    let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
-    change(&cluster, "seed", ["a", "b", "c"], Some(json!("good"))).await;
-    change(&cluster, "deploy", ["a", "b"], Some(json!("bad"))).await;
-    change(&cluster, "person", ["b"], Some(json!("by hand"))).await;
-    change(&cluster, "deploy", ["b"], Some(json!("worse"))).await;
-    // the preview returns after the pause
-    run(&all, "revert --prefix c: --client deploy").await;
-    change(&cluster, "deploy", ["a", "c"], Some(json!("worst"))).await;
-    let listing = succeeds(&all, &words("history c: --limit 3")).await;
-    let undone = paste(&cluster, &listing, "--client deploy").await;
-    assert!(
-        undone.out.contains("undo 2 changes") && undone.out.contains("restored 2 keys"),
-        "{undone:?}"
-    );
-    let rows = succeeds(&all, &words("history c:b --output=json"))
-        .await
-        .json();
-    let earlier = rows["changes"][0]["at"].as_str().expect("a time");
-    let undone = succeeds(
-        &all,
-        &["revert", "--prefix=c:", "--series", earlier, "--yes"],
-    )
-    .await;
-    assert!(undone.out.contains("restored 2 keys"), "{undone:?}");
-    assert_eq!(values(&all).await, ["good", "by hand", "good"]);
-    let left = "this leaves 2 changes that deploy made within 2 minutes";
-    assert!(undone.err.contains(left), "{undone:?}");
-}
-
-async fn values(all: &[String]) -> Vec<Value> {
-    export(all).await.into_iter().map(|entry| entry.1).collect()
-}
-
-/// Runs a revert with `--yes`, and then the command for what it has left. Returns the number of changes that it left.
-async fn undo_with_the_rest(cluster: &Cluster, line: &str) -> Value {
-    let line = format!("{line} --yes --output=json");
-    let undone = succeeds(&endpoints(cluster), &words(&line)).await;
-    let left = &undone.json()["left"];
-    if let Some(command) = left["command"].as_str() {
-        assert!(undone.err.contains(command), "{undone:?}");
-        let shell = bash(cluster, &format!("{command} --yes")).spawn();
-        let rest = command::wait(shell.expect("bash starts")).await;
-        assert!(
-            rest.code == Some(0) && !rest.err.contains("warning"),
-            "{rest:?}"
-        );
-    }
-    left["changes"].clone()
-}
-
-#[tokio::test]
-async fn a_deploy_from_several_addresses_is_undone_whole_or_the_rest_is_named() {
-    let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
-    for folder in ["name", "address", "latest"] {
-        let keys = ["a", "b", "c"].map(|key| format!("{folder}:{key}"));
-        change(&cluster, "seed", &keys, Some(json!("good"))).await;
-        for (key, address) in keys.iter().zip(["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
-            let headers = [("user-agent", "deploy"), ("x-forwarded-for", address)];
-            change_with(&cluster, &headers, [key], Some(json!("bad"))).await;
-        }
-    }
-    let whole = "revert --prefix c:name: --client deploy --output=json";
-    let plan = succeeds(&all, &words(whole)).await.json();
-    // a slow machine may have paused
-    let changes = [&plan["series"]["changes"], &plan["left"]["changes"]];
-    assert_eq!(changes.iter().filter_map(|n| n.as_u64()).sum::<u64>(), 3);
-    let addresses = plan["series"]["clients"].as_array().expect("a list");
-    assert_eq!(plan["series"]["changes"], addresses.len(), "{plan}");
-
-    undo_with_the_rest(&cluster, "revert --prefix c:name: --client deploy").await;
-    for one_address in ["c:address: --client 10.0.0.2", "c:latest:"] {
-        let line = format!("revert --prefix {one_address}");
-        assert_eq!(undo_with_the_rest(&cluster, &line).await, 2, "{line}");
-    }
-    assert_eq!(values(&all).await, ["good"; 9]);
-}
-
-#[tokio::test]
-async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() {
-    let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
-    // the second has the name of the console
-    let clients = ["deploy", "ringmaster"];
-    let keys = |client: &str, keys: &str| -> Vec<String> {
-        keys.chars().map(|key| format!("{client}:{key}")).collect()
-    };
-    for client in clients {
-        change(&cluster, "seed", keys(client, "abcd"), Some(json!("good"))).await;
-        change(&cluster, client, keys(client, "abe"), Some(json!("first"))).await;
-        change(
-            &cluster,
-            "person",
-            keys(client, "d"),
-            Some(json!("by hand")),
-        )
-        .await;
-    }
-    // the preview returns after the pause
-    run(&all, "revert --prefix c: --client ringmaster").await;
-    for client in clients {
-        change(&cluster, client, keys(client, "bce"), Some(json!("second"))).await;
-    }
-    for client in clients {
-        let line = format!("revert --prefix c:{client}: --client {client}");
-        let plan = succeeds(&all, &words(&line)).await;
-        assert!(plan.out.starts_with("undo 3 changes"), "{plan:?}");
-        assert_eq!(undo_with_the_rest(&cluster, &line).await, 3);
-    }
-    let before = ["good", "good", "good", "by hand"];
-    assert_eq!(values(&all).await, [before, before].concat());
-
     for (flags, code) in [
-        ("--client nobody --from 1h", 4),
-        ("--client deploy --from 1m --until 1h", 2),
-        ("--from 1h", 2),
-        ("--client deploy --until 1s", 2),
+        ("--prefix c: --client nobody --from 1h", 4),
+        ("--prefix c: --client deploy --from 1m --until 1h", 2),
+        ("--prefix c: --from 1h", 2),
+        ("--prefix c: --client deploy --until 1s", 2),
+        // these would have to guess where its job began
+        ("--prefix c: --client deploy --yes", 4),
+        ("c:0 --client deploy --yes", 2),
     ] {
-        let ended = ringmaster(&all, &words(&format!("revert --prefix c: {flags}"))).await;
+        let ended = ringmaster(&all, &words(&format!("revert {flags}"))).await;
         assert_eq!(ended.code, Some(code), "{flags}: {ended:?}");
     }
 }
 
 #[tokio::test]
-async fn a_period_is_undone_whole_although_a_part_of_it_was_undone_before() {
+async fn a_key_returns_to_what_another_client_wrote_within_the_period() {
     let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
     let keys = ["a", "b", "c", "d", "e", "f"];
     change(&cluster, "seed", keys, Some(json!("good"))).await;
     let from = mark(&all).await;
@@ -350,10 +190,7 @@ async fn a_period_is_undone_whole_although_a_part_of_it_was_undone_before() {
     };
     write("deploy", "abcdef", "first").await;
     write("deploy", "abcde", "second").await;
-    write("person", "f", "typo").await;
-    run(&all, "revert c:a --yes; revert c:c --yes; revert c:f --yes").await;
     write("person", "b", "by hand").await;
-    // an edit is no undo, although it has a value of the period
     write("person", "de", "first").await;
     write("deploy", "abdf", "third").await;
     run(
@@ -368,127 +205,6 @@ async fn a_period_is_undone_whole_although_a_part_of_it_was_undone_before() {
 }
 
 #[tokio::test]
-async fn a_repeated_undo_of_a_client_does_not_undo_the_first() {
-    let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
-    change(&cluster, "seed", ["a"], Some(json!("good"))).await;
-    // the deploy and its undo have the same address, as they would have the same token
-    for client in ["ringmaster", "127.0.0.1"] {
-        run(&all, "put c:a bad").await;
-        let line = format!("revert --prefix c: --client {client} --yes");
-        for restored in ["restored 1 key", "restored 0 keys"] {
-            let undone = succeeds(&all, &words(&line)).await;
-            assert!(undone.out.contains(restored), "{undone:?}");
-            assert_eq!(values(&all).await, ["good"], "{line}");
-        }
-    }
-    run(&all, "revert --prefix c: --client ringmaster-revert --yes").await;
-    assert_eq!(values(&all).await, ["bad"]);
-}
-
-#[tokio::test]
-async fn a_large_rollback_under_a_lock_finds_its_deploy_and_can_be_repeated() {
-    let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
-    change(&cluster, "seed", 0..600, Some(json!("good"))).await;
-    change(&cluster, "ringmaster", 0..600, Some(json!("bad"))).await;
-    // the preview returns after the pause
-    let revert = "ringmaster revert --prefix c: --client ringmaster";
-    let job = format!(
-        "{revert} >/dev/null; for run in 1 2; do ringmaster lock c:lock -- {revert} --yes || exit; done"
-    );
-    let ended = command::wait(bash(&cluster, &job).spawn().expect("bash starts")).await;
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    for restored in ["restored 600 keys", "restored 0 keys"] {
-        assert!(ended.out.contains(restored), "{ended:?}");
-    }
-    assert_eq!(values(&all).await, ["good"; 600]);
-}
-
-#[tokio::test]
-async fn an_earlier_change_without_a_known_client_is_reported() {
-    let mut cluster = Cluster::start(1).await;
-    let all = endpoints(&cluster);
-    change(&cluster, "deploy", ["a"], Some(json!("bad"))).await;
-    cluster.nodes[0].stop().await;
-    cluster.run(0, &["--history-prefixes=c:".to_owned()]).await;
-    history_has_a_pause(&all).await;
-    change(&cluster, "deploy", ["a"], Some(json!("worse"))).await;
-    let undone = succeeds(&all, &words("revert --prefix c: --client deploy --yes")).await;
-    assert!(
-        undone.err.contains("leaves 1 change of an unknown client"),
-        "{undone:?}"
-    );
-}
-
-#[tokio::test]
-async fn a_later_change_without_a_known_client_may_be_the_latest_deploy() {
-    let mut cluster = cluster().await;
-    let all = endpoints(&cluster)[1..].to_vec();
-    // node-1 passes no authors on, as if it died within a second of each write
-    cluster.nodes[0].stop().await;
-    cluster.nodes[0].set_env("RINGD_BREAK", "history-authors");
-    cluster.run(0, &[]).await;
-    cluster.agree().await;
-    history_has_a_pause(&all).await;
-    run(&all, "put c:pool good").await;
-    // the preview returns after the pause
-    let line = "revert --prefix c: --client ringmaster";
-    run(&all, line).await;
-    change(&cluster, "app", ["counter"], Some(json!(1))).await;
-    cluster.nodes[0].kill9();
-    // the deploy has never written that key
-    run(&all, &format!("{line} --incomplete")).await;
-    cluster.run(0, &[]).await;
-    cluster.agree().await;
-    change(&cluster, "ringmaster", ["pool"], Some(json!("bad"))).await;
-    cluster.nodes[0].kill9();
-
-    let listing = succeeds(&all, &words("history --prefix c:")).await;
-    assert!(listing.err.contains("but not the later"), "{listing:?}");
-    let refused = ringmaster(&all, &words(&format!("{line} --yes"))).await;
-    assert_eq!(refused.code, Some(4), "{refused:?}");
-    assert_eq!(value(&all, "c:pool").await, "bad");
-    let time_of = |flag| words(refused.err.split_once(flag).expect(flag).1)[0];
-    let before = format!(
-        "revert --prefix c: --before {} --delete --incomplete --yes",
-        time_of("--before ")
-    );
-    run(&all, &before).await;
-    assert_eq!(value(&all, "c:pool").await, "good");
-    run(
-        &all,
-        &format!(
-            "{line} --series {} --incomplete --yes",
-            time_of("--series ")
-        ),
-    )
-    .await;
-    assert_eq!(values(&all).await, [1]);
-}
-
-#[tokio::test]
-async fn a_series_that_still_runs_is_not_undone() {
-    let (cluster, all) = lone_node(&[]).await;
-    history_has_a_pause(&all).await;
-    change(&cluster, "app", ["k"], Some(json!(0))).await;
-    let writing = async {
-        for n in 1.. {
-            change(&cluster, "app", ["k"], Some(json!(n))).await;
-        }
-    };
-    let undo = words("revert --prefix c: --client app --yes");
-    let ended = tokio::select! {
-        ended = ringmaster(&all, &undo) => ended,
-        () = writing => unreachable!(),
-    };
-    assert!(
-        ended.code == Some(4) && ended.err.contains("still writing"),
-        "{ended:?}"
-    );
-}
-
-#[tokio::test]
 async fn every_option_refuses_a_time_whose_zone_is_in_doubt() {
     let (_cluster, all) = lone_node(&[]).await;
     mark(&all).await;
@@ -500,7 +216,7 @@ async fn every_option_refuses_a_time_whose_zone_is_in_doubt() {
         for line in [
             "revert c:mark --incomplete --to",
             "revert c:mark --incomplete --before",
-            "revert c:mark --incomplete --series",
+            "revert c:mark --incomplete --client ringmaster --from",
             "history c:mark --since",
             "history c:mark --until",
             "top --at",

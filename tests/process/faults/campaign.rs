@@ -2,6 +2,8 @@
 //! `RINGD_CAMPAIGN_SECONDS=3600` and `RINGD_KILL_CYCLES=1000` make it long. `RINGD_CAMPAIGN_SEED`
 //! chooses the faults of a run, but not the timing of the nodes.
 
+mod deploys;
+
 use std::{
     collections::BTreeMap,
     fmt::Debug,

@@ -2,7 +2,6 @@
 
 use std::{fs, path::Path};
 
-use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use test_support::{
     access::AccessFiles,
@@ -10,7 +9,7 @@ use test_support::{
     command::{Ended, bash, endpoints, wait},
     markdown::blocks_in,
     program::Program,
-    wait::{GENEROUS, eventually, holds, same},
+    wait::{GENEROUS, eventually, same},
 };
 
 const SYNC: &str = include_str!("../../../docs/using/sync.md");
@@ -28,10 +27,6 @@ async fn exits(code: i32, cluster: &Cluster, dir: &Path, script: &str) -> Ended 
     ended
 }
 
-fn time_of(field: &Value) -> Option<Timestamp> {
-    field.as_str()?.parse().ok()
-}
-
 #[tokio::test]
 async fn a_deploy_job_runs_in_a_checkout_and_is_reverted() {
     let files = AccessFiles::create(1);
@@ -41,12 +36,11 @@ async fn a_deploy_job_runs_in_a_checkout_and_is_reverted() {
         files.add_token(words[3], &words[4..6]);
     }
     let mut cluster = Cluster::empty();
-    cluster.set_env("RINGD_HISTORY_PREFIXES", "config/");
     cluster.form_secure(1, &files).await;
     let dir = files.path("");
     let environment =
         "export RINGMASTER_CA_FILE=$PWD/certs/ca.crt RINGMASTER_TOKEN_FILE=$PWD/admin.token
-        export DEPLOY_TOKEN=$(cat deploy.token) GIT_{AUTHOR,COMMITTER}_{NAME,EMAIL}=test";
+        export CI_PIPELINE_ID=4711 DEPLOY_TOKEN=$(cat deploy.token) GIT_{AUTHOR,COMMITTER}_{NAME,EMAIL}=test";
     fs::write(dir.join("environment"), environment).expect("written");
     let run = async |code, script: &str| exits(code, &cluster, &dir, script).await;
     let repository = r#"set -e; git init -q origin; mkdir -p origin/config/mail; cd origin
@@ -56,18 +50,6 @@ async fn a_deploy_job_runs_in_a_checkout_and_is_reverted() {
     run(0, repository).await;
     let values = async || run(0, "ringmaster list --values").await.out;
     let before = values().await;
-    eventually(
-        "a series can be told from its pause",
-        GENEROUS,
-        async || {
-            let found = run(0, "ringmaster history config/db -o json").await.json();
-            let times = time_of(&found["read_at"]).zip(time_of(&found["complete_since"]));
-            let age = times.map(|(now, since)| now.duration_since(since).as_millis());
-            holds(age > Some(2_100), &found)
-        },
-    )
-    .await;
-
     let check = blocks_in(SYNC, "Detect drift")[0];
     let check = format!("RINGMASTER_TOKEN_FILE=$PWD/drift.token; cd checkout; {check}");
     run(5, &check).await;
@@ -81,27 +63,8 @@ async fn a_deploy_job_runs_in_a_checkout_and_is_reverted() {
     assert_eq!(values().await, deployed);
     run(0, &check).await;
 
-    let [history, revert] = blocks_in(SYNC, "Undo")[0].lines().collect::<Vec<_>>()[..] else {
-        panic!("two commands")
-    };
-    eventually("the history has the token", GENEROUS, async || {
-        let listed = run(0, history).await.out;
-        same("changes", &listed.matches(" deploy ").count(), &3)
-    })
-    .await;
-    let found = run(0, &format!("{history} -o json")).await.json();
-    // the revert refuses a client that may still be writing
-    eventually("the series has ended", GENEROUS, async || {
-        let attempt = run(0, &format!("{revert}\necho exit $?")).await;
-        holds(attempt.out.ends_with("exit 0\n"), attempt.err)
-    })
-    .await;
-    // a stalled machine splits the deploy into several series
-    let times = [0, 1, 2].map(|n| time_of(&found["changes"][n]["at"]).expect("a time"));
-    for pair in times.windows(2) {
-        if pair[0].duration_since(pair[1]) > SignedDuration::from_secs(2) {
-            run(0, &format!("{revert} --series {}", pair[1])).await;
-        }
+    for _ in 0..2 {
+        run(0, blocks_in(SYNC, "Undo")[0]).await;
     }
     assert_eq!(values().await, before);
 }
@@ -113,49 +76,26 @@ async fn readers_get_all_settings_of_one_version() {
     let [publish, reader] = blocks_in(RECIPES, "Change several settings at once")[..] else {
         panic!("two blocks")
     };
-    let run = async |code, script: &str| {
-        exits(
-            code,
-            &cluster,
-            dir.path(),
-            &format!("set -o pipefail\n{publish}\n{script}"),
-        )
-        .await
-    };
-    let has_read = async |number: u64| {
+    let mut shell = bash(&cluster, reader);
+    let shell = shell.current_dir(&dir).as_std_mut();
+    let _reader = Program::start_group(shell, &dir.path().join("reader.log"));
+    for number in 1..=3 {
+        let script = format!(
+            "mkdir -p settings; echo {number} | tee settings/host settings/port; {publish}"
+        );
+        exits(0, &cluster, dir.path(), &script).await;
         eventually("the reader has the version", GENEROUS, async || {
             let lines = fs::read_to_string(dir.path().join("settings.jsonl"))?;
             let value = |line| serde_json::from_str::<Value>(line).expect("JSON")["value"].clone();
             let values: Vec<Value> = lines.lines().map(value).collect();
-            assert!(values.len() == 2 && values[0] == values[1], "{lines}");
-            same("the version", &values[0], &Value::from(number))
+            assert!(
+                values.is_empty() || (values.len() == 2 && values[0] == values[1]),
+                "{lines}"
+            );
+            same("the version", &values.first(), &Some(&Value::from(number)))
         })
         .await;
-    };
-    let mut shell = bash(&cluster, reader);
-    let shell = shell.current_dir(&dir).as_std_mut();
-    let _reader = Program::start_group(shell, &dir.path().join("reader.log"));
-    for number in 1..=2 {
-        run(
-            0,
-            &format!("mkdir -p new; echo {number} | tee new/host new/port; publish new"),
-        )
-        .await;
-        has_read(number).await;
     }
-    let pointer = async || run(0, "ringmaster get settings/current").await.out;
-    let second = pointer().await;
-    run(4, "echo 3 > new/host; echo { > new/port.json; publish new").await;
-    assert_eq!(pointer().await, second);
-
-    // another writer switches the pointer while this one writes its version
-    let overtaken = r#"rm new/port.json; ringmaster() {
-            [[ $1 != sync ]] || command ringmaster put settings/current "$(command ringmaster get settings/current)"
-            command ringmaster "$@"
-        }; publish new"#;
-    run(4, overtaken).await;
-    assert_eq!(pointer().await, second);
-    has_read(2).await;
 }
 
 #[tokio::test]

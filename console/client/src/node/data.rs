@@ -360,11 +360,17 @@ impl Node<'_> {
     }
 
     /// A page of the keys with a prefix, and their values.
-    pub(crate) async fn values(self, prefix: &str, cursor: Option<&str>) -> Result<ValuesPage> {
+    pub(crate) async fn values(
+        self,
+        prefix: &str,
+        cursor: Option<&str>,
+        is_whole: bool,
+    ) -> Result<ValuesPage> {
         let limit = BULK_PAGE.to_string();
         let parameters = [
             ("prefix", Some(prefix)),
             ("values", Some("true")),
+            ("whole", (!is_whole).then_some("false")),
             ("limit", Some(limit.as_str())),
             ("cursor", cursor),
         ];

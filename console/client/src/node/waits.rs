@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// The routes that wait for up to `limits.request_timeout`.
-const ROUTES: [&str; 4] = [
+const ROUTES: [&str; 5] = [
+    "/api/v1/change-sets?",
     "/api/v1/data",
     "/api/v1/batch/",
     "/api/v1/records",

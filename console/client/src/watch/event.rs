@@ -69,7 +69,7 @@ impl Event {
                 age: Duration::from_millis(age_ms),
             },
             WatchEvent::Stale { error } => Self::Stale { why: error },
-            WatchEvent::Error { .. } | WatchEvent::Unknown => return None,
+            WatchEvent::Waiting | WatchEvent::Error { .. } | WatchEvent::Unknown => return None,
         })
     }
 }

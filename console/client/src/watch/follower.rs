@@ -97,6 +97,7 @@ impl Follower {
                 let since = self.stale_since.get_or_insert_with(Instant::now);
                 self.is_move_due = since.elapsed() >= self.stale_patience;
             }
+            WatchEvent::Waiting => self.stale_since = None,
             // the old ID may fit the cluster's state again, but not the program's
             _ => self.query.last_id = None,
         }

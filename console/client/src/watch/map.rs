@@ -102,7 +102,7 @@ impl<T> Clone for LiveMap<T> {
 
 /// One state of a [`LiveMap`], as of an [`Event::Synced`]. It never changes.
 ///
-/// It is no transaction: of two writes to different keys, it may have only the later one.
+/// It has all of a change set, or nothing of it. Of two other writes to different keys, it may have only the later one.
 /// Clones are cheap, but the next change copies the map's index while a snapshot is held.
 #[derive(Debug)]
 pub struct Snapshot<T>(Arc<BTreeMap<String, Stored<T>>>);

@@ -8,7 +8,7 @@ use ringmaster_client::{
 };
 pub use ringmaster_pki::provider;
 use ringmaster_shared::{
-    api::top::{CONSOLE_AGENT, DASHBOARD_AGENT, REVERT_AGENT},
+    api::top::{CONSOLE_AGENT, DASHBOARD_AGENT},
     rights::Rights,
 };
 
@@ -29,12 +29,6 @@ pub fn client(endpoints: &[String], access: &Access) -> Result<Client, Error> {
 /// A [`client`] whose reads the nodes do not count as load.
 pub fn dashboard(endpoints: &[String], access: &Access) -> Result<Client, Error> {
     let agent = DASHBOARD_AGENT;
-    named(endpoints, access, Names { agent, ..NAMES })
-}
-
-/// A [`client`] whose changes the history shows as those of a revert.
-pub fn reverting(endpoints: &[String], access: &Access) -> Result<Client, Error> {
-    let agent = REVERT_AGENT;
     named(endpoints, access, Names { agent, ..NAMES })
 }
 

@@ -100,7 +100,7 @@ async fn scan(
     cursor: Option<String>,
     limit: usize,
 ) -> Result<Vec<Held>, ClientError> {
-    let mut pages = client.value_pages(prefix, cursor);
+    let mut pages = client.value_pages(prefix, cursor, false);
     let mut found = Vec::new();
     while found.len() < limit
         && let Some(page) = pages.try_next().await?

@@ -8,12 +8,11 @@ mod choice;
 mod entry;
 mod foreign;
 mod history;
-mod input;
+pub(super) mod input;
 mod layout;
 mod manifest;
 mod overview;
 mod reader;
-pub mod redis;
 mod writer;
 
 pub use catalog::{Backup, Catalog};

@@ -7,6 +7,8 @@
 mod adding;
 mod clock;
 mod connecting;
+mod locks;
+mod observer;
 mod reading;
 mod restoring;
 
@@ -20,8 +22,9 @@ use ringmaster_shared::api::health::StatusResponse;
 
 pub use clock::{Clock, cluster_time};
 pub use connecting::Connected;
+pub(crate) use locks::{CANARY_KEY, is_lock};
+pub use observer::Observer;
 pub use reading::{Extent, Found, Page};
-pub(crate) use restoring::hash;
 pub use restoring::{Saved, Tally};
 
 /// Requests in flight.
@@ -31,6 +34,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PATIENCE_AFTERWARDS: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// A precondition of the work does not hold, so nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Refused(pub String);
 
 /// A cluster whose keys are read or written. Clones share what they learn.
 #[derive(Debug, Clone)]
@@ -60,6 +68,11 @@ impl Cluster {
             retry,
             forecast: Arc::default(),
         }
+    }
+
+    /// For requests that can be repeated at any node.
+    pub fn patient(&self) -> &Client {
+        &self.patient
     }
 }
 

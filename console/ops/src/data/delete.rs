@@ -13,10 +13,7 @@ use ringmaster_client::{
 };
 use ringmaster_shared::api::data::{BATCH_MAX, BatchDelete};
 
-use crate::data::{
-    backup::Observer,
-    bulk::{AT_ONCE, Cluster},
-};
+use crate::data::bulk::{AT_ONCE, Cluster, Observer};
 
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
@@ -107,7 +104,7 @@ pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
     let patient = client.with_retry(retry.clone());
     // without retries, so that a wrong endpoint fails at once
     client.read(|node| node.keys(&prefix.0, 1, None)).await?;
-    let mut pages = patient.value_pages(&prefix.0, None);
+    let mut pages = patient.value_pages(&prefix.0, None, false);
     let mut next = pages.try_next().await?;
     while let Some(page) = next {
         before_batch(tally.keys).await?;

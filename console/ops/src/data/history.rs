@@ -1,10 +1,6 @@
 //! The changes of a key or prefix in the order of time, and the sentences about them.
 
 pub mod diff;
-pub mod plan;
-pub mod revert;
-pub mod selection;
-pub mod series;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -16,13 +12,13 @@ use ringmaster_client::{
     history::{ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
 };
 use ringmaster_shared::{
-    api::{top::ClientId, versions::ALL_KEYS},
+    api::{change_sets::ChangeSet, data::LIST_PAGE_MAX, top::ClientId, versions::ALL_KEYS},
     id::NodeId,
     time::TimeFormat,
 };
 use serde::Serialize;
 
-use crate::format;
+use crate::{data::change_sets, format};
 
 /// Of one listing.
 pub const CHANGES_MAX: usize = 500;
@@ -54,6 +50,53 @@ pub struct Changes {
     pub more: bool,
     #[serde(flatten)]
     pub coverage: Coverage,
+    /// The latest first. Only [`with_change_sets`] reads them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub change_sets: Vec<ChangeSet>,
+    /// Why they cannot be listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change_sets_error: Option<String>,
+}
+
+impl Changes {
+    /// Whether a change is later than all change sets, so that it is in none of them.
+    pub fn follows_change_sets(&self, change: &Change) -> bool {
+        let is_before = |set: &ChangeSet| match set.ended_at {
+            Some(end) => end < change.version.at,
+            None => set.keys == 0,
+        };
+        self.change_sets.iter().all(is_before)
+    }
+}
+
+/// As [`changes`], and for a prefix also its change sets.
+pub async fn with_change_sets(
+    client: &Client,
+    wanted: &Wanted,
+) -> ringmaster_client::Result<Changes> {
+    let Keys::Prefix(prefix) = &wanted.keys else {
+        return changes(client, wanted).await;
+    };
+    let limit = wanted.until.map_or(wanted.limit, |_| LIST_PAGE_MAX);
+    let (found, sets) = tokio::join!(
+        changes(client, wanted),
+        change_sets::list(client, prefix, None, limit)
+    );
+    let mut found = found?;
+    found.change_sets_error = sets
+        .as_ref()
+        .err()
+        .filter(|error| !error.is_unsupported())
+        .map(|error| error.why().to_owned());
+    let is_in_time = |set: &ChangeSet| {
+        wanted
+            .since
+            .is_none_or(|since| set.ended_at.unwrap_or(set.began_at) > since)
+            && wanted.until.is_none_or(|until| set.began_at <= until)
+    };
+    let sets = sets.unwrap_or_default().change_sets.into_iter();
+    found.change_sets = sets.filter(is_in_time).take(wanted.limit).collect();
+    Ok(found)
 }
 
 pub async fn changes(client: &Client, wanted: &Wanted) -> ringmaster_client::Result<Changes> {
@@ -122,7 +165,7 @@ fn of_key(history: &KeyHistory) -> Vec<Change> {
 }
 
 /// What holds for both pages.
-fn weaker(so_far: Option<Coverage>, page: Coverage) -> Coverage {
+pub(super) fn weaker(so_far: Option<Coverage>, page: Coverage) -> Coverage {
     let begin = |coverage: &Coverage| coverage.complete_since.unwrap_or(Timestamp::MAX);
     so_far
         .filter(|so_far| begin(so_far) > begin(&page))
@@ -188,15 +231,6 @@ impl Change {
             return [words, vec!["--".to_owned(), self.key.clone()]].concat();
         }
         [vec![self.key.clone()], words].concat()
-    }
-
-    /// The arguments of `revert` that undo its series among the keys with this prefix. `None` if its client is unknown.
-    pub fn series_arguments(&self, prefix: &str, times: &TimeFormat) -> Option<Vec<String>> {
-        let flags = [
-            ("--client", self.version.clients.first()?.name()),
-            ("--series", &time_text(self.version.at, times)),
-        ];
-        Some(revert_arguments(&Keys::Prefix(prefix.to_owned()), &flags))
     }
 
     /// One field of its clients, each text once; `-` for none.
@@ -306,6 +340,19 @@ pub fn gaps(coverage: &Coverage) -> String {
         return "history was enabled after that time".to_owned();
     }
     all.join("; ")
+}
+
+/// The node's time, if history covers the prefix: a revert to it undoes what follows. It never delays the caller for long.
+pub async fn time_to_revert_to(client: &Client, prefix: &str) -> Option<Timestamp> {
+    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+    let read = async {
+        let status = client.read(Node::status).await.ok()?;
+        let mut journals = status.storage.journals.iter();
+        journals.find(|journal| prefix.starts_with(&journal.prefix))?;
+        let query = VersionsQuery::of(Keys::Key(prefix.to_owned()));
+        Some(client.history(&query).await.ok()?.coverage.read_at)
+    };
+    tokio::time::timeout(PATIENCE, read).await.ok()?
 }
 
 /// For the preview of a delete of `keys` keys with this prefix: whether it can be reverted. `None` if that is unknown.

@@ -30,7 +30,7 @@ pub async fn entries(
     };
     let extent = Extent {
         sorted: true,
-        ..Extent::of(prefix)
+        ..Extent::whole(prefix)
     };
     let cluster = Cluster::new(client, notice);
     let read = cluster.each_page(extent, of_page).await;

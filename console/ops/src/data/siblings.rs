@@ -8,10 +8,7 @@ use serde::Serialize;
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
-    data::{
-        backup::Observer,
-        bulk::{Cluster, Extent, Page},
-    },
+    data::bulk::{Cluster, Extent, Observer, Page},
     format,
 };
 

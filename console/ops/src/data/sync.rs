@@ -1,9 +1,8 @@
 //! Makes the keys with a prefix equal to a source: the files of a directory, or the keys with another prefix.
 //!
 //! - The whole source is read and checked before the first write.
-//! - Only the keys that the comparison has put into the undo backup are changed.
+//! - The changes are one change set, and each is in the undo backup first.
 //! - An excluded key is neither compared, written nor deleted. A key is deleted only if its file is known to be absent.
-//! - Deletes follow the writes, and only if all of those succeeded. So a renamed key is never absent under both names.
 
 #![expect(
     clippy::unnecessary_debug_formatting,
@@ -17,32 +16,33 @@ mod placeholders;
 mod source;
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::BTreeSet,
+    fs::File,
+    io::{BufReader, BufWriter, Seek},
     path::Path,
 };
 
-use ringmaster_client::Client;
-use ringmaster_shared::folder::DELIMITERS;
+use anyhow::{Context, bail};
+use futures_util::{TryStreamExt, stream};
+use ringmaster_shared::{
+    api::change_sets::{BeginRequest, ChangeSet, PlannedWrite},
+    folder::DELIMITERS,
+};
 use serde::Serialize;
-use thiserror::Error;
 
 pub use self::{
     change::{Action, Change},
     source::Source,
 };
-use crate::{
-    cluster::release::Unsupported,
-    data::{
-        archive::Backup,
-        backup::{
-            Observer,
-            restore::{Difference, Mismatch, MismatchKind, Obstacle, Plan, Restore, Selection},
-            undo::Undo,
-        },
-        bulk::{Cluster, hash},
-        exclusions::Exclusions,
-    },
+use crate::data::{
+    archive::Backup,
+    bulk::{Cluster, Connected, Observer, Refused},
+    change_sets::{self, Draft},
+    exclusions::Exclusions,
+    restore::{Difference, Mismatch, MismatchKind, Plan, Restore, Selection},
 };
+
+const NO_ROOM: &str = "cannot write the plan to a temporary file; set TMPDIR to another directory";
 
 /// A prefix that ends with a delimiter, so that `prod` does not select `production/db`.
 #[derive(Debug, Clone)]
@@ -57,16 +57,22 @@ impl Folder {
             "the prefix {prefix:?} must end with / or :, so that it selects no neighbouring keys"
         ))
     }
-}
 
-/// The source cannot be used. Nothing was written.
-#[derive(Debug, Error)]
-#[error("{0}")]
-struct Refused(String);
-
-/// Whether the error is a precondition that does not hold, so nothing was written.
-pub fn is_refusal(error: &anyhow::Error) -> bool {
-    error.is::<Refused>() || error.is::<Obstacle>() || error.is::<Unsupported>()
+    /// Begins the change set of a sync. That comes first, so that a sync which is refused has a record too, and its revert
+    /// undoes no earlier one.
+    pub async fn begin(
+        &self,
+        cluster: &Cluster,
+        name: Option<String>,
+        observer: Observer,
+    ) -> anyhow::Result<Draft> {
+        let request = BeginRequest {
+            prefix: self.0.clone(),
+            name,
+            ..BeginRequest::default()
+        };
+        Draft::begin(cluster, &request, observer).await
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -92,6 +98,8 @@ pub struct Summary {
     pub expired: u64,
     /// A client has changed them since the comparison, so they stay.
     pub changed: u64,
+    /// The first of those.
+    pub changed_keys: Vec<String>,
     /// Locks of the source or the destination that are no obstacle.
     pub locks: BTreeSet<String>,
     /// Locks of the destination for which the source has a value.
@@ -106,6 +114,8 @@ pub struct Summary {
 /// What a comparison finds beyond its numbers, for the fields of a [`Summary`].
 #[derive(Default)]
 struct Noted {
+    /// The first key that would need siblings, which one conditional write cannot make.
+    with_siblings: Option<String>,
     blocked: BTreeSet<String>,
     expiring: Option<(u64, String)>,
 }
@@ -130,33 +140,54 @@ impl Summary {
 pub struct Syncer {
     restore: Restore,
     source_locks: BTreeSet<String>,
-    observer: Observer,
+    /// Why the token cannot begin a change set of the prefix.
+    denial: Option<String>,
 }
 
 /// A sync whose undo backup is complete, and that has changed nothing yet.
 pub struct Prepared {
-    undo: Undo,
+    /// `None` if the sync changes nothing.
+    pub undo: Option<Backup>,
     pub plan: Summary,
-    /// Hashes of the keys to add or replace.
-    writes: HashSet<u64>,
+    /// A [`PlannedWrite`] for each change.
+    writes: File,
 }
 
 impl Prepared {
-    /// `None` if the sync changes nothing.
-    pub fn undo(&self) -> Option<&Backup> {
-        self.undo.backup.as_ref()
+    pub async fn apply(mut self, draft: Draft) -> anyhow::Result<(Summary, ChangeSet)> {
+        self.writes.rewind().context(NO_ROOM)?;
+        let writes = serde_json::Deserializer::from_reader(BufReader::new(self.writes));
+        draft
+            .upload(stream::iter(writes.into_iter::<PlannedWrite>()).err_into())
+            .await?;
+        let set = draft.commit().await?;
+        let done = Summary {
+            added: set.counts.added,
+            replaced: set.counts.replaced,
+            deleted: set.counts.deleted,
+            changed: set.counts.skipped,
+            changed_keys: set.counts.skipped_keys.clone(),
+            ..self.plan
+        };
+        Ok((done, set))
     }
 }
 
 impl Syncer {
     pub async fn new(
-        client: &Client,
+        destination: Connected,
         source: Source,
         mut wanted: Wanted,
         observer: Observer,
     ) -> anyhow::Result<Self> {
-        let destination = Cluster::connect(client, observer.notice).await?;
         let (input, source_locks) = source.read(&destination, &mut wanted, observer).await?;
+        let mut denial = None;
+        if !wanted.only_compares {
+            denial = destination
+                .cluster
+                .denied_write(std::slice::from_ref(&wanted.folder.0))
+                .await;
+        }
         let plan = Plan {
             selection: Selection::Prefix(wanted.folder.0),
             spared: wanted.exclusions,
@@ -169,17 +200,17 @@ impl Syncer {
         Ok(Self {
             restore: Restore::new(destination, input, plan, observer).await?,
             source_locks,
-            observer,
+            denial,
         })
     }
 
     /// Changes nothing. Fails where the run would be refused, after `each` has got all changes.
-    pub async fn plan(&self, each: impl FnMut(Change)) -> anyhow::Result<Summary> {
+    pub async fn plan(&self, mut each: impl FnMut(Change)) -> anyhow::Result<Summary> {
         let mut noted = Noted::default();
-        let observe = self.observing(&mut noted, each);
+        let observe = self.observing(&mut noted, |change, _| each(change));
         let difference = self.restore.preview(observe).await?;
         difference.ensure_allowed()?;
-        Ok(self.summary(difference, noted))
+        self.summary(difference, noted)
     }
 
     /// Compares, and writes the undo backup into `undo_dir`.
@@ -188,48 +219,48 @@ impl Syncer {
         undo_dir: &Path,
         mut each: impl FnMut(Change),
     ) -> anyhow::Result<Prepared> {
-        let (mut noted, mut writes) = (Noted::default(), HashSet::new());
-        let observe = self.observing(&mut noted, |change| {
-            writes.extend((change.action != Action::Delete).then(|| hash(change.key)));
+        let mut writes = BufWriter::new(tempfile::tempfile().context(NO_ROOM)?);
+        let (mut noted, mut written) = (Noted::default(), Ok(()));
+        let observe = self.observing(&mut noted, |change, mismatch| {
+            let write = PlannedWrite {
+                key: mismatch.key.to_owned(),
+                context: mismatch.context.to_owned(),
+                new: mismatch.wanted.first().map(change_sets::planned),
+            };
+            if written.is_ok() {
+                written = serde_json::to_writer(&mut writes, &write);
+            }
             each(change);
         });
         let (undo, difference) = self.restore.record(undo_dir, observe).await?;
-        let plan = self.summary(difference, noted);
-        Ok(Prepared { undo, plan, writes })
-    }
-
-    pub async fn apply(&self, prepared: &Prepared) -> anyhow::Result<Summary> {
-        let Prepared { undo, plan, writes } = prepared;
-        let mut done = plan.clone();
-        let Some(backup) = &undo.backup else {
-            return Ok(done);
-        };
-        let progress = self.observer.counting("written", writes.len() as u64);
-        let is_chosen = |key: &str| writes.contains(&hash(key));
-        let writing = self.restore.write_some(&undo.saved, is_chosen, progress);
-        let written = writing.await?;
-        (done.added, done.replaced, done.deleted) = (written.added, written.replaced, 0);
-        done.equal += written.equal;
-        done.expired += written.expired;
-        done.changed = written.changed + written.kept;
-        done.blocked.extend(written.locks);
-        done.refused = written.refused;
-        if !done.is_complete() {
-            done.extra += plan.deleted;
-        } else if plan.deleted > 0 {
-            let deleted = self.restore.delete(backup, &undo.saved).await?;
-            (done.deleted, done.changed) = (deleted.deleted, deleted.changed);
-        }
-        Ok(done)
+        written.context(NO_ROOM)?;
+        Ok(Prepared {
+            undo: undo.backup,
+            plan: self.summary(difference, noted)?,
+            writes: writes.into_inner().context(NO_ROOM)?,
+        })
     }
 
     /// Turns the mismatches of a comparison into changes, and notes the special ones.
-    fn observing(&self, noted: &mut Noted, mut each: impl FnMut(Change)) -> impl FnMut(Mismatch) {
+    fn observing(
+        &self,
+        noted: &mut Noted,
+        mut each: impl FnMut(Change, Mismatch),
+    ) -> impl FnMut(Mismatch) {
         use MismatchKind::{Differs, Locked, Missing, New};
         let deletes = self.restore.deletes();
         move |mismatch| match mismatch.kind {
-            Missing => each(Change::of(Action::Add, mismatch)),
-            Differs => each(Change::of(Action::Replace, mismatch)),
+            Missing | Differs => {
+                if mismatch.wanted.len() > 1 {
+                    noted
+                        .with_siblings
+                        .get_or_insert_with(|| mismatch.key.to_owned());
+                }
+                each(
+                    Change::between(mismatch.key, mismatch.found, mismatch.wanted),
+                    mismatch,
+                );
+            }
             New if deletes => {
                 if mismatch
                     .found
@@ -241,18 +272,36 @@ impl Syncer {
                         .get_or_insert_with(|| (0, mismatch.key.to_owned()))
                         .0 += 1;
                 }
-                each(Change::of(Action::Delete, mismatch));
+                each(Change::between(mismatch.key, mismatch.found, &[]), mismatch);
             }
             New => {}
             Locked => _ = noted.blocked.insert(mismatch.key.to_owned()),
         }
     }
 
-    fn summary(&self, difference: Difference, noted: Noted) -> Summary {
-        let Noted { blocked, expiring } = noted;
+    fn summary(&self, difference: Difference, noted: Noted) -> anyhow::Result<Summary> {
+        let Noted {
+            with_siblings,
+            blocked,
+            expiring,
+        } = noted;
         let (left_alone, new) = (difference.left_alone, difference.new.unwrap_or(0));
         let deleted = if self.restore.deletes() { new } else { 0 };
-        Summary {
+        if !self.restore.plan.only_compares {
+            let siblings = with_siblings.map(|key| format!(
+                "the source has siblings for {key:?}, which a sync cannot write; resolve them, or copy the keys with `export` and `import`"
+            ));
+            let mut obstacles = self
+                .denial
+                .iter()
+                .chain(&siblings)
+                .chain(&left_alone.refused);
+            if let Some(why) = obstacles.next() {
+                bail!(Refused(why.clone()));
+            }
+            Draft::ensure_room(difference.missing + difference.differ + deleted)?;
+        }
+        Ok(Summary {
             equal: difference.equal,
             added: difference.missing,
             replaced: difference.differ,
@@ -260,10 +309,11 @@ impl Syncer {
             extra: new - deleted,
             expired: left_alone.expired,
             changed: 0,
+            changed_keys: Vec::new(),
             locks: &(&left_alone.locks - &blocked) | &self.source_locks,
             blocked,
             refused: left_alone.refused,
             expiring,
-        }
+        })
     }
 }

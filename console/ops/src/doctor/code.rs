@@ -14,6 +14,7 @@ pub enum Code {
     BacklogStalled,
     CandidateWaiting,
     CertificateExpires,
+    ChangeSetStalled,
     ClockSkew,
     ConnectionsFull,
     ConsoleDisconnected,
@@ -158,7 +159,8 @@ impl Code {
                 Check::AccessEnforced
             }
             Self::AccessDiffers | Self::SettingsDiffer => Check::SettingsAgree,
-            Self::ClockSkew
+            Self::ChangeSetStalled
+            | Self::ClockSkew
             | Self::DataIncomplete
             | Self::DataSetAside
             | Self::DiskNearlyFull

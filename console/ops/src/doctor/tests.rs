@@ -3,6 +3,7 @@
 mod acceptors;
 mod access;
 mod candidates;
+mod change_sets;
 mod commands;
 mod containers;
 mod culprits;

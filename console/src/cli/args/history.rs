@@ -5,28 +5,35 @@ use std::path::PathBuf;
 use clap::{Args, builder::RangedU64ValueParser};
 use ringmaster_client::history::Keys;
 use ringmaster_ops::data::history::CHANGES_MAX;
-use ringmaster_shared::{api::versions::ROWS_DEFAULT, time::Moment};
+use ringmaster_shared::{
+    api::{change_sets, versions::ROWS_DEFAULT},
+    time::Moment,
+};
 
 use super::{prefix::Prefix, values::OutputArgs};
 
-/// Show who changed a key or the keys of a prefix, and when; also deleted keys.
+/// Show the change sets, or who changed a key or the keys of a prefix, and when.
 ///
-/// It also prints the command that undoes the latest change. The cluster keeps this for the prefixes in its setting
-/// history.prefixes. A TIME is an age such as 10m, a time of day with its zone such as 14:07:31Z or 15:07:31+01:00, or
+/// Without a key or a prefix, it lists the change sets: each `sync`, and each `revert` of a prefix. The cluster keeps
+/// single changes, also of deleted keys, for the prefixes in its setting history.prefixes. It also prints the command
+/// that undoes the latest change. A TIME is an age such as 10m, a time of day with its zone such as 14:07:31Z or 15:07:31+01:00, or
 /// an RFC 3339 time such as 2027-01-31T14:07:31Z.
 #[derive(Debug, Clone, Args)]
 pub struct HistoryArgs {
     /// The key
-    #[arg(required_unless_present = "prefix")]
+    #[arg(group = "keys")]
     key: Option<String>,
     /// All keys that begin with this; '*' for all keys
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty, conflicts_with = "key")]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty, group = "keys")]
     pub prefix: Option<Prefix>,
+    /// Only the change sets with this name or ID; with --diff, also their keys
+    #[arg(long, value_name = "NAME", value_parser = change_sets::name, conflicts_with_all = ["key", "since", "until", "purge"])]
+    pub change_set: Option<String>,
     /// Only the changes after this time
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", requires = "keys")]
     pub since: Option<Moment>,
     /// Only the changes up to this time
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", requires = "keys")]
     pub until: Option<Moment>,
     /// The number of changes to show, the latest first; at most 500
     #[arg(long, value_name = "NUMBER", default_value_t = ROWS_DEFAULT,
@@ -36,7 +43,7 @@ pub struct HistoryArgs {
     #[arg(long)]
     pub diff: bool,
     /// Remove all their values from the history permanently; exit 1 if a node still has them
-    #[arg(long, conflicts_with_all = ["since", "until", "limit", "diff"])]
+    #[arg(long, requires = "keys", conflicts_with_all = ["since", "until", "limit", "diff"])]
     pub purge: bool,
     /// Purge only the values that were replaced or deleted, so that a later revert can restore the current ones
     #[arg(long, requires = "purge")]
@@ -48,18 +55,18 @@ pub struct HistoryArgs {
     pub output: OutputArgs,
 }
 
-/// Undo a change or a series of changes, or put keys back as they were at some time.
+/// Undo a change set or a change, or put keys back as they were at some time.
 ///
-/// Without a TIME, it undoes the latest change of a key, or the latest series among the keys of a prefix. A series is
-/// all changes of one client between two pauses of 2 s, such as a deploy. A TIME is an age such as 10m, a local time
-/// such as 14:07, a time with its offset such as 15:07:31+01:00, or a time that `history` prints.
+/// With --change-set, it undoes exactly that `sync` or `revert`, and a second run changes nothing. With only --prefix,
+/// it undoes the latest `sync` of those keys; with only a key, its latest change. A TIME is an age such as 10m, a local
+/// time such as 14:07, a time with its offset such as 15:07:31+01:00, or a time that `history` prints.
 ///
-/// It shows a preview and saves a plan, which --apply carries out. A key that has changed since the preview stays as
-/// it is. Each key is written on its own; after an interruption, apply the plan again. A revert can be reverted.
+/// It shows its plan, and changes keys only with --yes or --apply. The revert of a prefix happens wholly or not at all.
+/// A key that a client has changed since the change set, or since the preview, stays as it is.
 #[derive(Debug, Clone, Args)]
 pub struct RevertArgs {
     /// The key
-    #[arg(required_unless_present_any = ["prefix", "apply"])]
+    #[arg(required_unless_present_any = ["prefix", "apply", "change_set"])]
     key: Option<String>,
     /// All keys that begin with this; '*' for all keys
     #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty, conflicts_with = "key")]
@@ -70,17 +77,21 @@ pub struct RevertArgs {
     /// Keep the change at this time, and undo all later ones
     #[arg(long, value_name = "TIME")]
     pub to: Option<Moment>,
-    /// Undo the series of the change at this time; keys that were changed again stay
-    #[arg(long, value_name = "TIME", conflicts_with_all = ["before", "to"])]
-    pub series: Option<Moment>,
-    /// Undo a series of the client with this token, name or address; with a token or name, at any address
+    /// Undo the change set with this name or ID
+    #[arg(long, value_name = "NAME", value_parser = change_sets::name,
+        conflicts_with_all = ["key", "before", "to", "client", "from", "until", "delete", "incomplete"])]
+    pub change_set: Option<String>,
+    /// With --change-set: end it although it is not complete, and leave the keys as they are
+    #[arg(long, requires = "change_set", conflicts_with_all = ["plan", "key", "before", "to", "client"])]
+    pub abort: bool,
+    /// Undo the latest change set of the client with this token, name or address
     #[arg(long, value_name = "NAME", conflicts_with_all = ["before", "to"])]
     pub client: Option<String>,
-    /// With --client: undo all its changes from this time on, whatever pauses they have
-    #[arg(long, value_name = "TIME", requires = "client", conflicts_with_all = ["before", "to", "series"])]
+    /// With --client: undo all its changes from this time on, also those outside change sets
+    #[arg(long, value_name = "TIME", requires = "client", conflicts_with_all = ["before", "to"])]
     pub from: Option<Moment>,
     /// With --from: only the changes up to this time
-    #[arg(long, value_name = "TIME", requires = "from", conflicts_with_all = ["before", "to", "series"])]
+    #[arg(long, value_name = "TIME", requires = "from", conflicts_with_all = ["before", "to"])]
     pub until: Option<Moment>,
     /// With --before or --to: also delete the keys that had no value then
     #[arg(long)]
@@ -92,7 +103,7 @@ pub struct RevertArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "yes")]
     pub plan: Option<PathBuf>,
     /// Carry out the plan of a preview
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "prefix", "before", "to", "series", "client", "from", "until", "delete", "incomplete", "plan", "yes"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "prefix", "before", "to", "change_set", "abort", "client", "from", "until", "delete", "incomplete", "plan", "yes"])]
     pub apply: Option<PathBuf>,
     /// Make the plan, and carry it out at once
     #[arg(long)]
@@ -107,6 +118,10 @@ fn keys(key: Option<&String>, prefix: Option<&str>) -> Keys {
 }
 
 impl HistoryArgs {
+    pub fn lists_change_sets(&self) -> bool {
+        self.change_set.is_some() || (self.key.is_none() && self.prefix.is_none())
+    }
+
     pub fn keys(&self) -> Keys {
         keys(self.key.as_ref(), self.prefix.as_deref())
     }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use ringmaster_ops::data::exclusions::Exclusions;
+use ringmaster_shared::api::change_sets;
 
 use super::{paths, prefix::Prefix, values::OutputArgs};
 use crate::config::clusters::{self, NamedCluster};
@@ -11,7 +12,8 @@ use crate::config::clusters::{self, NamedCluster};
 /// Make the keys with a prefix equal to the files of a directory, or to another prefix.
 ///
 /// It shows the plan, and changes keys only with --yes. An empty, unreadable or invalid source changes nothing.
-/// Locks are left alone, and an undo backup is written first. After an interruption, run it again.
+/// The changes are one change set: they happen wholly or not at all, and live maps and watches get them together.
+/// Locks are left alone, and an undo backup is written first.
 ///
 /// The key of a file is the prefix and its relative path, without a final .json. Names that begin with a dot are
 /// skipped. A *.json file must be valid, and a *.bin file is stored as bytes. Any other file becomes JSON if it is
@@ -43,6 +45,9 @@ pub struct SyncArgs {
     /// Also delete the keys that the source does not have
     #[arg(long)]
     pub delete: bool,
+    /// Name the change set, such as by the ID of the pipeline, so that `revert --change-set NAME` can undo it
+    #[arg(long, value_name = "NAME", value_parser = change_sets::name)]
+    pub change_set: Option<String>,
     /// Also print how the values change; they may be secrets
     #[arg(long)]
     pub diff: bool,

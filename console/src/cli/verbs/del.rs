@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ringmaster_client::{
     Client,
     admin::{Condition, KeyAnswer, Mutation},
+    history::Keys,
 };
 use ringmaster_ops::{
     data::{
@@ -18,7 +19,7 @@ use ringmaster_ops::{
 use ringmaster_shared::{api::data::WriteResponse, error::ErrorCode};
 use serde_json::json;
 
-use super::{list::lock_json, put::write};
+use super::{history::revert_command, list::lock_json, put::write};
 use crate::{
     cli::{
         args::DelArgs,
@@ -98,7 +99,10 @@ async fn absent<'a>(client: &Client, keys: &'a [String], output: Output) -> Vec<
 }
 
 async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) -> Result<Exit> {
-    let mut tally = Tally::default();
+    let (mut tally, mut began) = (Tally::default(), None);
+    if yes {
+        began = history::time_to_revert_to(client, prefix.as_str()).await;
+    }
     let ended = delete::by_prefix(client, prefix, yes, OBSERVER, &mut tally).await;
     let keys = format::plural(tally.keys as usize, "key");
     if let Err(error) = &ended
@@ -138,6 +142,17 @@ async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) 
         "locked": tally.locked, "locks": locks,
     });
     output.print(&document, lines)?;
+    if let Some(began) = began.filter(|_| tally.keys > 0) {
+        let (keys, time) = (
+            Keys::Prefix(prefix.as_str().to_owned()),
+            output.times().full(began, 9),
+        );
+        let arguments = history::revert_arguments(&keys, &[("--before", &time)]);
+        report!(
+            "to see the plan that undoes this: {}",
+            revert_command(client, arguments, None)
+        );
+    }
     if !yes && tally.keys > 0 {
         if let Some(outlook) = history::outlook(client, prefix.as_str(), tally.keys).await {
             report!("{outlook}");

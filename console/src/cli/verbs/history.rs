@@ -1,19 +1,19 @@
 //! `ringmaster history`: the changes of a key or prefix, and the purge of their values.
 
+mod change_sets;
+
 use jiff::Timestamp;
 use ringmaster_client::{Client, history::Keys};
 use ringmaster_ops::{
     data::{
         bulk::cluster_time,
-        history::{
-            self, Change, Changes, Wanted, authors_text, diff, has_effect, series::is_unattributed,
-            time_text,
-        },
+        history::{self, Change, Changes, Wanted, diff, has_effect, time_text},
     },
     doctor::fix::connection_flags,
     format::{self, key_line},
 };
 use ringmaster_shared::{
+    api::change_sets::ChangeSet,
     folder::DELIMITERS,
     time::{Moment, TimeFormat},
 };
@@ -29,12 +29,12 @@ use crate::{
     output::{Output, report, to_stderr},
 };
 
-/// The listing of a prefix offers to undo the latest series of so many clients.
-const CLIENTS_OFFERED: usize = 3;
-
 pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
     if args.purge {
         return purge(client, args).await;
+    }
+    if args.lists_change_sets() {
+        return change_sets::run(client, args).await;
     }
     let mut wanted = Wanted {
         keys: args.keys(),
@@ -48,18 +48,30 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         let time = |given: Option<&Moment>| given.map(|given| including(given, now)).transpose();
         (wanted.since, wanted.until) = (time(args.since.as_ref())?, time(args.until.as_ref())?);
     }
-    let mut found = history::changes(client, &wanted).await?;
+    let mut found = history::with_change_sets(client, &wanted).await?;
     if let (Keys::Key(name), [], Output::Table) =
         (&wanted.keys, &found.changes[..], args.output.output)
         && DELIMITERS.iter().any(|end| name.ends_with(end))
     {
         report!("no change of the key {name:?} is known, so it is read as --prefix");
         wanted.keys = Keys::Prefix(name.clone());
-        found = history::changes(client, &wanted).await?;
+        found = history::with_change_sets(client, &wanted).await?;
     }
     let (output, times) = (args.output.output, &args.output.output.times());
-    output.print(&found, lines(&found.changes, &wanted, times))?;
+    let tables = [
+        change_sets::lines(&found.change_sets, times),
+        lines(&found.changes, &wanted, times),
+    ];
+    let tables: Vec<_> = tables
+        .into_iter()
+        .filter(|table| !table.is_empty())
+        .collect();
+    output.print(&found, tables.join(&String::new()))?;
+    if let Some(why) = &found.change_sets_error {
+        report!("the change sets cannot be listed: {why}");
+    }
     match found.changes.last() {
+        None if !found.change_sets.is_empty() => {}
         None => report!("no change is known{}", prefix_hint(&wanted.keys)),
         Some(last) if found.more => {
             let until = times.full(history::just_before(last.version.at), 9);
@@ -83,7 +95,12 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         ),
         keys @ Keys::Prefix(_) => {
             let why = history::why_off(client, keys, &found.coverage).await;
-            report!("the history is incomplete: {why}");
+            let what = if found.change_sets.is_empty() {
+                "history"
+            } else {
+                "history of single changes"
+            };
+            report!("the {what} is incomplete: {why}");
         }
     }
     offer_undo(client, &found, &wanted, times);
@@ -102,13 +119,6 @@ pub fn including(given: &Moment, now: Timestamp) -> Result<Timestamp> {
 
 /// Prints the commands that undo the latest changes of the listing.
 fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted, times: &TimeFormat) {
-    let offer = |what: &str, arguments: Vec<String>| {
-        report!("to undo {what} (without --yes, it only shows the plan):");
-        to_stderr(format_args!(
-            "  {}",
-            revert_command(client, arguments, Some("--yes"))
-        ));
-    };
     let is_known = |change: &&Change| {
         found
             .coverage
@@ -120,42 +130,41 @@ fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted, times: &TimeFor
         .iter()
         .filter(is_known)
         .filter(|change| has_effect(&change.version));
-    let Keys::Prefix(prefix) = &wanted.keys else {
-        let what = if wanted.until.is_some() {
-            "the last of these changes, and all later ones"
-        } else {
-            "the latest change"
+    let latest = changes.next().filter(|change| {
+        found.follows_change_sets(change)
+            && change
+                .previous
+                .as_ref()
+                .is_none_or(|previous| !previous.purged)
+    });
+    if let Some(change) = latest {
+        let what = match wanted.until {
+            Some(_) => "the last of these changes, and all later ones of its key",
+            None => "the latest change",
         };
-        return changes
-            .next()
-            .filter(|change| {
-                change
-                    .previous
-                    .as_ref()
-                    .is_none_or(|previous| !previous.purged)
-            })
-            .map_or((), |change| offer(what, change.undo_arguments(times)));
-    };
-    let (mut offered, mut doubt) = (Vec::new(), "");
-    for change in changes {
-        let clients = &change.version.clients;
-        if is_unattributed(&change.version) {
-            doubt = ", but not the later changes of an unknown client";
-        }
-        if offered.len() < CLIENTS_OFFERED
-            && !offered.contains(&clients)
-            && let Some(arguments) = change.series_arguments(prefix, times)
-        {
-            offered.push(clients);
-            offer(
-                &format!(
-                    "the last series of changes by {}{doubt}",
-                    authors_text(clients)
-                ),
-                arguments,
-            );
-        }
+        offer(
+            what,
+            &revert_command(client, change.undo_arguments(times), Some("--yes")),
+        );
     }
+    change_sets::offer_undo(
+        client,
+        found.change_sets.iter().filter(|set| !set.is_revert),
+    );
+}
+
+fn offer(what: &str, command: &str) {
+    report!("to undo {what} (without --yes, it only shows the plan):");
+    to_stderr(format_args!("  {command}"));
+}
+
+/// The command that undoes a change set.
+pub fn undo_command(client: &Client, set: &ChangeSet) -> String {
+    revert_command(
+        client,
+        vec!["--change-set".to_owned(), set.id.clone()],
+        Some("--yes"),
+    )
 }
 
 /// For a shell, with the flags that reach this cluster.
@@ -240,6 +249,9 @@ async fn purge(client: &Client, args: &HistoryArgs) -> Result<Exit> {
                 "current values stay in the store, but after their next change or delete, `revert` cannot restore them either; --keep-current spares them"
             );
         }
+        report!(
+            "it also deletes the plans of the change sets that may have such values, so that they cannot be reverted"
+        );
         report!("times and clients stay, and so do backups and commit logs");
         report!("this is only the plan, nothing was changed; --yes applies it");
         return Ok(exit::OK);
@@ -260,8 +272,16 @@ async fn purge(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         .failed
         .iter()
         .map(|(id, why)| format!("{id}: not purged, {why}"));
-    args.output.output.print(&done, purged.chain(failed))?;
-    if done.purged.values().all(|entries| *entries == 0) {
+    let plans = (done.change_sets > 0).then(|| {
+        format!(
+            "deleted the plans of {}",
+            format::plural(done.change_sets as usize, "change set")
+        )
+    });
+    args.output
+        .output
+        .print(&done, purged.chain(plans).chain(failed))?;
+    if done.change_sets == 0 && done.purged.values().all(|entries| *entries == 0) {
         report!("no journal that answered had a value{}", prefix_hint(&keys));
     }
     if done.failed.is_empty() {

@@ -5,9 +5,10 @@ use std::path::Path;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     data::{
-        archive::{Input, Rules, Skipped, redis},
-        backup::restore::Plan,
+        archive::{Input, Rules, Skipped},
         bulk::{Cluster, Connected, value_limit},
+        redis_import,
+        restore::Plan,
     },
     format,
 };
@@ -30,18 +31,18 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
         empty_values: args.empty_values,
     };
     let file = args.file.clone();
-    let (input, skipped) = if redis::is_url(&file) {
+    let (input, skipped) = if redis_import::is_url(&file) {
         let Connected {
             cluster, status, ..
         } = Cluster::connect(client, |_| {}).await?;
         let ring = cluster.ring().await?;
-        let cluster = redis::Abilities {
+        let cluster = redis_import::Abilities {
             has_databases: ring.has_redis_databases,
             clock: cluster.clock(&ring).await?.refined(),
             value_bytes_max: value_limit(&status).unwrap_or(usize::MAX),
         };
         let password = std::env::var("REDISCLI_AUTH").ok();
-        off_thread(move || redis::read(&file, password, cluster, OBSERVER)).await?
+        off_thread(move || redis_import::read(&file, password, cluster, OBSERVER)).await?
     } else {
         off_thread(move || Input::read(&file, rules)).await?
     };

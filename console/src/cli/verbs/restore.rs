@@ -11,11 +11,9 @@ use ringmaster_ops::{
     cluster::release::Unsupported,
     data::{
         archive::{Backup, Choice, Input, is_in_future},
-        backup::{
-            restore::{Mismatch, MismatchKind, Plan, Restore, Selection},
-            undo, verify,
-        },
+        backup::verify,
         bulk::{Cluster, Connected, Tally},
+        restore::{Mismatch, MismatchKind, Plan, Restore, Selection, undo},
     },
     doctor::fix::connection_flags,
     format,

@@ -6,14 +6,19 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     collect::connect,
     data::{
-        backup::undo,
-        sync::{self, Change, Folder, Source, Summary, Syncer, Wanted},
+        bulk::{Cluster, Refused},
+        change_sets::{self, Draft},
+        restore::undo,
+        sync::{Change, Folder, Source, Summary, Syncer, Wanted},
     },
     format::{self, count, key_line},
 };
 use serde_json::json;
 
-use super::restore::{named, report_locks, report_refused, report_undo};
+use super::{
+    history::undo_command,
+    restore::{named, report_locks, report_refused, report_undo},
+};
 use crate::{
     cli::{
         args::{Common, SyncArgs},
@@ -32,27 +37,30 @@ pub async fn run(client: &Client, common: &Common, args: &SyncArgs) -> Result<Ex
         only_compares: args.check,
     };
     let source = source(client, common, args)?;
-    // also for a plan, which fails where the run would
-    let undo_dir = (!args.check).then(|| undo::named_or_state_directory(args.undo_dir.as_deref()));
-    let undo_dir = undo_dir.transpose().map_err(refused)?;
     let work = async {
-        let syncer = Syncer::new(client, source, wanted, OBSERVER).await?;
-        match undo_dir.filter(|_| args.yes) {
-            Some(undo_dir) => apply(client, &syncer, &undo_dir, args).await,
+        let destination = Cluster::connect(client, notice).await?;
+        let mut draft = None;
+        if args.yes {
+            draft = Some(
+                wanted
+                    .folder
+                    .begin(&destination.cluster, args.change_set.clone(), OBSERVER)
+                    .await?,
+            );
+        }
+        // also for a plan, which fails where the run would
+        let undo_dir =
+            (!args.check).then(|| undo::named_or_state_directory(args.undo_dir.as_deref()));
+        let undo_dir = undo_dir
+            .transpose()
+            .map_err(|why| Refused(format!("{why:#}")))?;
+        let syncer = Syncer::new(destination, source, wanted, OBSERVER).await?;
+        match draft.zip(undo_dir) {
+            Some((draft, undo_dir)) => apply(client, &syncer, draft, &undo_dir, args).await,
             None => plan(&syncer, args).await,
         }
     };
-    work.await.map_err(|error| {
-        if sync::is_refusal(&error) {
-            refused(error)
-        } else {
-            error.into()
-        }
-    })
-}
-
-fn refused(error: impl Into<anyhow::Error>) -> CliError {
-    CliError::refused(format!("{:#}", error.into()))
+    Box::pin(work).await.map_err(CliError::of_bulk)
 }
 
 fn source(client: &Client, common: &Common, args: &SyncArgs) -> Result<Source> {
@@ -72,7 +80,9 @@ fn source(client: &Client, common: &Common, args: &SyncArgs) -> Result<Source> {
 }
 
 async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
-    let plan = syncer.plan(|change| print_change(change, args)).await?;
+    let plan = syncer
+        .plan(|change| print_change(change, args.diff, args.output.output))
+        .await?;
     match args.output.output {
         Output::Table => print_lines([format!("equal    {}", count(plan.equal))]),
         Output::Json => print_text(&format!("{}\n", json!(plan))),
@@ -105,21 +115,22 @@ async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
 async fn apply(
     client: &Client,
     syncer: &Syncer,
+    draft: Draft,
     undo_dir: &Path,
     args: &SyncArgs,
 ) -> anyhow::Result<Exit> {
     let each = |change: Change| {
         if args.diff {
-            print_change(change, args);
+            print_change(change, true, args.output.output);
         }
     };
     let prepared = syncer.prepare(undo_dir, each).await?;
     warn_of_expiring(&prepared.plan);
-    let undo = prepared.undo().map(|undo| &undo.path);
-    if let Some(undo) = undo {
+    let undo = prepared.undo.as_ref().map(|undo| undo.path.clone());
+    if let Some(undo) = &undo {
         report_undo(client, undo);
     }
-    let done = syncer.apply(&prepared).await?;
+    let (done, set) = prepared.apply(draft).await?;
     let mut counts = vec![
         ("added", done.added),
         ("equal", done.equal),
@@ -130,28 +141,33 @@ async fn apply(
     output.lines((counts.iter()).map(|(word, keys)| format!("{word:<10}{}", count(*keys))));
     if output == Output::Json {
         let mut document = json!(done);
-        document["undo"] = json!(undo.map(|path| path.to_string_lossy()));
+        document["undo"] = json!(undo.as_ref().map(|path| path.to_string_lossy()));
+        document["change_set"] = json!(set.id);
         print_text(&format!("{document}\n"));
     }
     report_left_alone(&done, "left");
-    if done.extra > 0 {
-        let keys = format::plural(done.extra as usize, "key");
-        report!("did not delete {keys}, because deletes wait until every value is written");
+    report!(
+        "{}: {}",
+        change_sets::title(&set),
+        change_sets::counts_text(&set)
+    );
+    if set.has_plan {
+        report!("to undo it: {}", undo_command(client, &set));
     }
     Ok(exit::ok_if(done.is_complete()))
 }
 
-fn print_change(change: Change, args: &SyncArgs) {
+pub(super) fn print_change(change: Change, has_diff: bool, output: Output) {
     long_work::clear();
-    let diff = args.diff.then(|| change.diff(&args.output.output.times()));
+    let diff = has_diff.then(|| change.diff(&output.times()));
     let diff = diff
         .into_iter()
         .flatten()
         .map(|(mark, line)| format!("{} {line}", mark.sign()));
     let (action, key) = (change.action.to_string(), change.key);
-    if args.output.output == Output::Json {
+    if output == Output::Json {
         let mut document = json!({"key": key, "action": action});
-        if args.diff {
+        if has_diff {
             document["diff"] = diff.collect();
         }
         return print_text(&format!("{document}\n"));
@@ -164,7 +180,7 @@ fn warn_of_expiring(plan: &Summary) {
     if let Some((count, first)) = &plan.expiring {
         let (keys, first) = (format::plural(*count as usize, "key"), key_line(first));
         report!(
-            "warning: this sync deletes {keys} with a TTL, such as {first}, which `revert` cannot restore; --exclude spares keys"
+            "warning: this sync deletes {keys} with a TTL, such as {first}; --exclude spares keys"
         );
     }
 }
@@ -181,8 +197,9 @@ fn report_left_alone(summary: &Summary, verb: &str) {
     }
     if summary.changed > 0 {
         let keys = format::plural(summary.changed as usize, "key");
+        let named = named(&summary.changed_keys.iter().cloned().collect());
         report!(
-            "left {keys} alone that clients changed after the comparison; run it again to compare anew"
+            "left {keys} alone that clients changed after the comparison: {named}; run it again to compare anew"
         );
     }
     report_refused(&summary.refused);

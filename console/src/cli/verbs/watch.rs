@@ -46,6 +46,7 @@ pub async fn run(client: &Client, args: &WatchArgs) -> Result<Exit> {
     };
     let events = news(watch)
         .inspect_ok(report_outages())
+        .try_filter(|event| std::future::ready(*event != WatchEvent::Waiting))
         .inspect_ok(check_first);
     if !args.command.is_empty() {
         return command::run(events, &args.command, &mut relay).await;
@@ -82,6 +83,9 @@ fn report_outages() -> impl FnMut(&WatchEvent) {
         WatchEvent::Stale { error } => {
             is_stale = true;
             report!("the watch is stale ({error}); retrying");
+        }
+        WatchEvent::Waiting if !std::mem::replace(&mut is_stale, true) => {
+            report!("waiting for the end of a change set");
         }
         WatchEvent::Synced { .. } if std::mem::take(&mut is_stale) => {
             report!("the watch is current");

@@ -99,6 +99,11 @@ fn handle(app: &mut App, msg: Msg) {
                 list.answered(ctx.now_ms, id, answer);
             }
         }
+        Msg::Plan(id, answer) => {
+            if let Some(list) = &mut data.history {
+                list.sets.answered(id, answer, &ctx.times);
+            }
+        }
         Msg::Folder(id, request, answer) => deletion::answered(data, ctx, id, &request, *answer),
         Msg::Followed(answer) => operation::followed(data, ctx, *answer),
         Msg::Watched(id, batch) => live::watched(data, ctx, id, batch),

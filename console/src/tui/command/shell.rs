@@ -51,7 +51,15 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
     }
     let arguments: Vec<String> = words.into_iter().map(with_home).collect();
     if verb == "revert" {
-        read(&arguments, |flag| !["yes", "plan", "apply"].contains(&flag))?;
+        let parsed = read(&arguments, |flag| !["yes", "plan", "apply"].contains(&flag))?;
+        if matches!(parsed, BatchVerb::Revert(args) if args.abort) {
+            return Ok(Command::Subcommand(Subcommand {
+                arguments,
+                applies_after: Some("abort".to_owned()),
+                only_writes_keys: true,
+                ..Subcommand::default()
+            }));
+        }
         return Ok(Command::Subcommand(Subcommand::revert(arguments)));
     }
     let parsed = read(&arguments, |flag| !["yes", "check"].contains(&flag))?;

@@ -9,6 +9,7 @@ use std::{
 };
 
 use ringmaster_client::{Client, admin::Scope};
+use ringmaster_ops::data::change_sets;
 use ringmaster_ops::{
     cluster::{Report, link::ClusterIds, side::SideUsage},
     data::history,
@@ -50,6 +51,7 @@ enum Slot {
     Keys,
     Sizes,
     History,
+    Plan,
     Top(Discriminant<top::Request>),
 }
 
@@ -79,6 +81,7 @@ impl Requests {
             Op::Keys(_) => Some(Slot::Keys),
             Op::Sizes(_) => Some(Slot::Sizes),
             Op::History(_) => Some(Slot::History),
+            Op::Plan(_) => Some(Slot::Plan),
             Op::Top(report) => Some(Slot::Top(mem::discriminant(report))),
             _ => None,
         };
@@ -152,8 +155,12 @@ async fn run(task: Task, op: Op, folder_stop: watch::Receiver<()>) {
             Msg::Sizes(id, sizes.unwrap_or_default().prefixes)
         }
         Op::History(wanted) => {
-            let changes = history::changes(&task.pinned_client(), &wanted).await;
+            let changes = history::with_change_sets(&task.pinned_client(), &wanted).await;
             Msg::History(id, changes.map_err(|error| error.why().to_owned()))
+        }
+        Op::Plan(set) => {
+            let entries = change_sets::first_entries(&task.pinned_client(), &set).await;
+            Msg::Plan(id, entries.map_err(|error| error.why().to_owned()))
         }
         Op::Folder(request) => folder::run(&task, request, folder_stop).await,
         Op::Top(report) => Msg::Top(id, Box::new(report.send(client, endpoint).await)),

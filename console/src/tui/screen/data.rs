@@ -2,6 +2,7 @@
 
 pub mod browser;
 pub mod caret;
+mod change_sets;
 mod changes;
 mod countdown;
 mod cursor;
@@ -53,7 +54,7 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "open the folder, or read the key again")),
     on(&[Code(KeyCode::Left), Code(KeyCode::Backspace)], Action::Sideways(-1), ("←", "close the folder, or go up")),
     on(&[Code(KeyCode::Right)], Action::Sideways(1), ("→", "open the folder")),
-    on(&[Code(KeyCode::Tab)], Action::NextPanel, ("Tab", "between folders and keys")),
+    on(&[Code(KeyCode::Tab)], Action::NextPanel, ("Tab", "between folders and keys, or change sets and changes")),
     on(&[Char('/')], Action::Search, ("/", "find keys; * stands for any text")),
     on(&[Char('s')], Action::Sort, ("s", "sort by size, expiry or name")),
     on(&[Char('e')], Action::EditKey, ("e", "edit the value")),
@@ -62,7 +63,7 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('x')], Action::DeleteKey, ("x", "delete key or folder; asks first")),
     on(&[Char('h')], Action::OpenHistory, ("h", "history of the key or folder")),
     on(&[Char('u')], Action::Undo, ("u", "undo your last change; in a history, the selected one")),
-    on(&[Char('U')], Action::UndoFolder, ("U", "in a history: undo one client's series")),
+    on(&[Char('U')], Action::UndoFolder, ("U", "in a history: undo a change set")),
     on(&[Char('J')], Action::ScrollValue(1), ("J", "scroll the value down")),
     on(&[Char('K')], Action::ScrollValue(-1), ("K", "scroll the value up")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
@@ -309,9 +310,12 @@ impl Screen for Data {
             || self.end_search()
     }
 
-    /// The time of a change, the folder, the value, or else the key.
+    /// The ID of a change set, the time of a change, the folder, the value, or else the key.
     fn selection(&self, ctx: &Context) -> Option<String> {
         if let Some(list) = &self.history {
+            if list.shows_sets {
+                return Some(list.sets.set()?.id.clone());
+            }
             return Some(ringmaster_ops::data::history::time_text(
                 list.change()?.version.at,
                 &ctx.times,

@@ -66,6 +66,9 @@ impl Node {
                     .is_some_and(|t| t.has_redis_databases),
             ),
             redis_queues: self.redis.queues(),
+            stalled_change_sets: (self.running())
+                .map(|running| running.change_sets.stalled())
+                .unwrap_or_default(),
             limits: self.recorder.limits.active(self.recorder.limits.now()),
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),

@@ -96,7 +96,9 @@ impl TestNode {
             &process,
         )
         .expect("starts");
+        let coordinator = self.lab.node("a").coordinator.clone();
         node.enter(Stage::Running(Arc::new(Running {
+            change_sets: crate::start::change_sets(&node, &coordinator, &test_base::ids::cluster()),
             opened: Opened {
                 store: self.server.replica.store.clone(),
                 peers: self.peers.clone(),
@@ -106,7 +108,7 @@ impl TestNode {
                 lookup: None,
             },
             gossip: self.engine.handle.clone(),
-            coordinator: self.lab.node("a").coordinator.clone(),
+            coordinator,
         })));
         node
     }

@@ -19,7 +19,7 @@ use ringd_storage::{SizedKey, StorageError, Store, Visit};
 use ringmaster_shared::{
     api::contents::{KeySize, PrefixSize, Size, SizesResponse},
     id::PartitionId,
-    key::Key,
+    key::{HIDDEN_PREFIX, Key, is_hidden},
 };
 use serde::{Deserialize, Serialize};
 
@@ -170,7 +170,7 @@ impl<'a> Sample<'a> {
             let Some(keys) = store.large_keys(partition, &scope.prefix)? else {
                 return Ok(empty(false));
             };
-            for key in keys {
+            for key in keys.into_iter().filter(|key| !is_hidden(key.key.as_str())) {
                 sample.add(key, |folder| &mut folder.large);
             }
         }
@@ -178,6 +178,9 @@ impl<'a> Sample<'a> {
     }
 
     fn visit(&mut self, key: SizedKey) -> Visit {
+        if is_hidden(key.key.as_str()) {
+            return Visit::SkipPrefix(HIDDEN_PREFIX.len());
+        }
         let name = self.scope.folder(key.key.as_str());
         if self
             .folders

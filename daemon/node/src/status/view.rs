@@ -18,6 +18,7 @@ use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
         background::BackgroundStatus,
+        change_sets::StalledChangeSet,
         health::{
             ClusterStatus, ConfigFileStatus, CopyProgress, FailedRequests, FallbackStatus,
             GossipHealth, NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal,
@@ -83,6 +84,7 @@ pub struct NodeSnapshot {
     pub background: BackgroundStatus,
     pub redis_refusals: Vec<RedisRefusal>,
     pub redis_queues: Option<RedisQueues>,
+    pub stalled_change_sets: Vec<StalledChangeSet>,
     pub limits: Option<ringmaster_shared::api::limits::ActiveLimits>,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipHealth>,
@@ -236,6 +238,7 @@ pub fn build(facts: &NodeFacts, look: &NodeSnapshot, history: &mut HealthHistory
         background: Some(look.background.clone()),
         redis_refusals: look.redis_refusals.clone(),
         redis_queues: look.redis_queues.clone(),
+        stalled_change_sets: look.stalled_change_sets.clone(),
         limits: look.limits,
         timestamp: look.now.as_second(),
     };

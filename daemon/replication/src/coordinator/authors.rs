@@ -24,6 +24,16 @@ pub struct Author {
     agent: SmolStr,
 }
 
+impl Author {
+    pub(crate) fn of(client: &ClientId) -> Option<Self> {
+        Some(Self {
+            token: client.token.as_str().into(),
+            address: client.address.parse().ok()?,
+            agent: client.agent.as_str().into(),
+        })
+    }
+}
+
 tokio::task_local! {
     /// Of the writes that this task begins.
     pub static AUTHOR: RefCell<Option<Author>>;

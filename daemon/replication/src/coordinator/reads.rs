@@ -58,6 +58,11 @@ impl Coordinator {
         inner.read_each(keys, Quorum, Some(replica), until).await
     }
 
+    /// A quorum read for which a node that stops need not wait.
+    pub(crate) async fn read_in_background(&self, key: &Key, timeout: Duration) -> ReadResult {
+        self.inner.read(key, Quorum, Instant::now() + timeout).await
+    }
+
     /// As [`Self::read_including`], but the records keep their due values.
     pub(crate) async fn read_without_expiry(
         &self,

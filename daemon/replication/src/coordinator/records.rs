@@ -11,7 +11,7 @@ use ringd_rpc::{
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
-    key::Key,
+    key::{Key, is_hidden},
     topology::{Access, Topology},
     version::Record,
 };
@@ -27,7 +27,7 @@ const ATTEMPTS: usize = 8;
 /// Records in key order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordPage {
-    /// Those without a value in any sibling are left out.
+    /// Hidden keys, and those without a value in any sibling, are left out.
     pub records: Vec<(Key, Record)>,
     /// The start of the next page, if there may be one.
     pub after: Option<Key>,
@@ -120,7 +120,9 @@ fn merge(parts: Vec<Part>) -> RecordPage {
             .any(|sibling| sibling.value.is_some())
     };
     records.retain(|(key, record)| {
-        after.as_ref().is_none_or(|after| key <= after) && has_value(record)
+        after.as_ref().is_none_or(|after| key <= after)
+            && has_value(record)
+            && !is_hidden(key.as_str())
     });
     RecordPage { records, after }
 }

@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 use super::{
     Lag, Place, ScanReason, Scope, Subject, Time,
     contents::{Contents, Found},
+    gate::{Gate, Reached},
     link::Link,
     machine::Sizes,
     memory::{Charge, Meter},
@@ -35,15 +36,23 @@ type Reports = SmallVec<[Report; 2]>;
 struct Work {
     /// One for each replica at most, the oldest first.
     reports: Reports,
-    /// The ID of the running read, and the reports from before it began.
-    reading: Option<(u64, Reports)>,
+    reading: Option<Read>,
     is_queued: bool,
     _charge: Charge,
+}
+
+struct Read {
+    id: u64,
+    began: Time,
+    /// From before it began.
+    reports: Reports,
 }
 
 pub struct Cache {
     pub subject: Subject,
     pub contents: Contents,
+    /// For a prefix with state. Other results go straight to the contents.
+    pub gate: Option<Box<Gate>>,
     pub meter: Arc<Meter>,
     pub replica_sets: Arc<ReplicaSets>,
     pub sources: BTreeMap<NodeId, Source>,
@@ -53,8 +62,8 @@ pub struct Cache {
     sizes: Sizes,
     work: BTreeMap<Place, Work>,
     queue: VecDeque<Place>,
-    /// See [`Self::advance`].
-    current: Time,
+    /// Reads have returned every write that was acknowledged, and all that another read returned, before this time.
+    fetched: Time,
     _charge: Charge,
 }
 
@@ -63,7 +72,9 @@ impl Cache {
         let replica_sets = ring.replica_sets(&subject.scope);
         let sources = sources(&replica_sets);
         let bytes = CACHE_BYTES + 3 * subject.scope.text().len() + SOURCE_BYTES * sources.len();
+        let is_gated = subject.has_state && !subject.scope.is_key();
         Self {
+            gate: is_gated.then(|| Box::new(Gate::new(subject.scope.text(), meter.clone()))),
             contents: Contents::new(&subject, sizes, meter.clone()),
             _charge: meter.charge(bytes),
             subject,
@@ -75,7 +86,7 @@ impl Cache {
             sizes,
             work: BTreeMap::new(),
             queue: VecDeque::new(),
-            current: Time::ZERO,
+            fetched: Time::ZERO,
         }
     }
 
@@ -94,11 +105,34 @@ impl Cache {
     }
 
     /// As of the last [`Self::advance`].
-    pub fn current(&self) -> Time {
-        self.current
+    pub fn reached(&self) -> Reached {
+        let (current, complete) = (self.fetched, self.fetched);
+        let gate = self.gate.as_ref();
+        gate.map_or(Reached { current, complete }, |gate| gate.reached)
     }
 
-    /// The contents have every write that was acknowledged, and all that a read returned, before the returned time.
+    pub fn current(&self) -> Time {
+        self.reached().current
+    }
+
+    /// How often change sets have entered the contents.
+    pub fn releases(&self) -> u64 {
+        self.gate.as_ref().map_or(0, |gate| gate.releases)
+    }
+
+    /// Begins a reading of the register, if the gate needs one by now.
+    pub fn begin_reading(&mut self, links: &Links, now: Time) -> bool {
+        let due = self.gate.as_ref().and_then(|gate| gate.due());
+        let is_due = due.is_some_and(|due| due <= now);
+        if is_due {
+            self.advance(links);
+        }
+        let gate = self.gate.as_mut().filter(|_| is_due);
+        gate.map(|gate| gate.begin_reading(now, self.fetched))
+            .is_some()
+    }
+
+    /// Returns the time up to which the contents are current.
     pub fn advance(&mut self, links: &Links) -> Time {
         let reached = self.replica_sets.reached(|replica| {
             let both = self.sources.get(replica).zip(links.get(replica));
@@ -106,10 +140,15 @@ impl Cache {
                 source.counts_up_to(link.heard())
             })
         });
-        if reached > self.current {
-            (self.current, self.last_error) = (reached, None);
+        let before = self.current();
+        self.fetched = self.fetched.max(reached);
+        if let Some(gate) = &mut self.gate {
+            gate.advance(self.fetched);
         }
-        self.current
+        if self.current() > before {
+            self.last_error = None;
+        }
+        self.current()
     }
 
     /// The partitions without a quorum, by polls that were sent at `since` or later.
@@ -136,7 +175,7 @@ impl Cache {
         if let Some(source) = self.sources.get_mut(replica) {
             source.has_cursor = true;
         }
-        let is_new = self.current.is_zero();
+        let is_new = self.fetched.is_zero();
         if is_new || !broken("watch-epoch-scan") {
             let reason = if is_new {
                 ScanReason::Load
@@ -219,7 +258,8 @@ impl Cache {
         let reading = self.work.range(range.clone());
         let reading =
             reading.filter(|(_, work)| work.reading.is_some() && !broken("watch-compare"));
-        let mut expected: BTreeSet<Place> = (self.contents.keys_with_value(range))
+        let mut expected: BTreeSet<Place> = (self.contents.keys_with_value(range.clone()))
+            .chain(self.gate.iter().flat_map(|gate| gate.keys(range.clone())))
             .chain(reading.map(|(place, _)| place))
             .filter(|(partition, _)| self.replica_sets.counts_for(replica, *partition))
             .filter(|_| !broken("watch-missing-keys"))
@@ -248,7 +288,11 @@ impl Cache {
     fn report(&mut self, place: Place, report: Report) {
         let is_reading = self.work.get(&place).is_some_and(|w| w.reading.is_some());
         let must_wait = is_reading && !broken("watch-compare");
-        if !must_wait && !self.contents.differs(&place, report.seen) {
+        let differs = || match self.gate.as_ref().and_then(|gate| gate.latest(&place)) {
+            Some(found) => found.differs(report.seen),
+            None => self.contents.differs(&place, report.seen),
+        };
+        if !must_wait && !differs() {
             return;
         }
         let Some(source) = self.sources.get_mut(&report.replica) else {
@@ -287,7 +331,7 @@ impl Cache {
     }
 
     /// Begins the next read. It must include the returned replica: that of the oldest report whose link is not paused.
-    pub fn begin_read(&mut self, id: u64, links: &Links) -> Option<(NodeId, Place)> {
+    pub fn begin_read(&mut self, id: u64, links: &Links, began: Time) -> Option<(NodeId, Place)> {
         let may_read = |r: &&Report| links.get(&r.replica).is_some_and(|link| !link.is_paused());
         while let Some(place) = self.queue.pop_front() {
             let Some(work) = self.work.get_mut(&place) else {
@@ -296,7 +340,11 @@ impl Cache {
             work.is_queued = false;
             if let Some(reporter) = work.reports.iter().find(may_read) {
                 let reporter = reporter.replica.clone();
-                work.reading = Some((id, std::mem::take(&mut work.reports)));
+                let reports = std::mem::take(&mut work.reports);
+                work.reading = Some(Read { id, began, reports });
+                if let Some(gate) = &mut self.gate {
+                    gate.expect_result();
+                }
                 return Some((reporter, place));
             }
         }
@@ -313,8 +361,14 @@ impl Cache {
     }
 
     /// `result` has the replicas that answered; `None` if the read failed.
-    pub fn read_ended(&mut self, place: &Place, id: u64, result: Option<(Found, Vec<NodeId>)>) {
-        let is_running = |work: &Work| work.reading.as_ref().is_some_and(|(own, _)| *own == id);
+    pub fn read_ended(
+        &mut self,
+        place: &Place,
+        id: u64,
+        result: Option<(Found, Vec<NodeId>)>,
+        now: Time,
+    ) {
+        let is_running = |work: &Work| work.reading.as_ref().is_some_and(|read| read.id == id);
         if !self.work.get(place).is_some_and(is_running) {
             return;
         }
@@ -322,14 +376,25 @@ impl Cache {
             return;
         };
         let (found, responded) = result.unzip();
-        if let Some(found) = found {
-            self.contents.replace(place.clone(), found);
+        match (found, &mut self.gate) {
+            (Some(found), Some(gate)) => {
+                let version = Seen::Version(found.fingerprint());
+                let was_reported = |read: &&Read| read.reports.iter().any(|r| r.seen == version);
+                let existed_by = work
+                    .reading
+                    .iter()
+                    .find(was_reported)
+                    .map_or(now, |read| read.began);
+                gate.add(place.clone(), found, existed_by, &mut self.contents);
+            }
+            (Some(found), None) => self.contents.replace(place.clone(), found),
+            (None, _) => {}
         }
         let is_resolved = |report: &Report| match &responded {
             Some(responded) => responded.contains(&report.replica) || broken("watch-reporter"),
             None => broken("watch-retry"),
         };
-        let earlier = work.reading.into_iter().flat_map(|(_, reports)| reports);
+        let earlier = work.reading.into_iter().flat_map(|read| read.reports);
         let earlier = earlier.map(|report| (is_resolved(&report), report));
         for (is_resolved, report) in earlier.chain(work.reports.into_iter().map(|r| (false, r))) {
             if let Some(source) = self.sources.get_mut(&report.replica) {

@@ -43,6 +43,30 @@ impl Found {
             content,
         }
     }
+
+    pub fn fingerprint(&self) -> u64 {
+        self.fingerprint
+    }
+
+    pub fn bytes(&self) -> usize {
+        bytes_of(&self.content)
+    }
+
+    /// As [`Contents::differs`], for a result that is not in the contents yet.
+    pub fn differs(&self, seen: Seen) -> bool {
+        match seen {
+            Seen::Version(fingerprint) => self.fingerprint != fingerprint,
+            Seen::Nothing => self.has_value,
+            Seen::Unknown => true,
+        }
+    }
+}
+
+fn bytes_of(content: &Content) -> usize {
+    match content {
+        Content::Encoded(event) => event.len(),
+        Content::Read(outcome) => weight(&outcome.record),
+    }
 }
 
 /// A fingerprint of what watchers see. A renewal changes only a deadline and the round, and so is no event.
@@ -206,13 +230,9 @@ impl Contents {
     }
 
     fn shared(&self, content: Content) -> Arc<KeyState> {
-        let bytes = match &content {
-            Content::Encoded(event) => event.len(),
-            Content::Read(outcome) => weight(&outcome.record),
-        };
         Arc::new(KeyState {
+            charge: self.meter.charge(STATE_BYTES + bytes_of(&content)),
             content,
-            charge: self.meter.charge(STATE_BYTES + bytes),
         })
     }
 

@@ -27,11 +27,12 @@ use tokio::{
 use super::{
     Content, Digest, Event, Form, Subject, WatchLimits, WatchRefusal, WatchStats, WatcherId,
     contents::Found,
-    machine::{Action, Machine, Next, ReadTicket, Sizes},
+    machine::{Action, Machine, Next, ReadTicket, RegisterTicket, Sizes},
     position::Position,
 };
 use crate::{
-    coordinator::{Coordinator, ReadResult, ReplicationError, SINGLES_AT_ONCE, interrupted},
+    change_sets::Ledger,
+    coordinator::{ReadResult, ReplicationError, SINGLES_AT_ONCE, interrupted},
     reach,
     replica_client::AskError,
 };
@@ -50,7 +51,7 @@ pub type Encode = Box<dyn Fn(&Key, &Record, bool) -> Bytes + Send + Sync>;
 pub struct Watches(Arc<Shared>);
 
 struct Shared {
-    coordinator: Coordinator,
+    ledger: Ledger,
     encode: Encode,
     /// Identifies this process in its polls.
     caller: u64,
@@ -77,13 +78,13 @@ pub struct Watcher {
 impl Watches {
     /// They run until the coordinator stops. `topology` is the current one.
     pub fn start(
-        coordinator: Coordinator,
+        ledger: Ledger,
         topology: Arc<Topology>,
         limits: WatchLimits,
         encode: Encode,
     ) -> Self {
         let shared = Arc::new(Shared {
-            coordinator,
+            ledger,
             encode,
             caller: rand::random(),
             began: Instant::now(),
@@ -95,7 +96,7 @@ impl Watches {
             singles: Semaphore::new(SINGLES_AT_ONCE),
         });
         let running = shared.clone();
-        let context = shared.coordinator.context();
+        let context = shared.ledger.coordinator.context();
         context.spawn_worker("watches", async move { running.run().await });
         Self(shared)
     }
@@ -177,7 +178,7 @@ impl Shared {
     }
 
     async fn run(&self) {
-        let mut topologies = self.coordinator.context().replica.topology.watch();
+        let mut topologies = self.ledger.coordinator.context().replica.topology.watch();
         let mut running = FuturesUnordered::new();
         loop {
             let topology = topologies.borrow_and_update().clone();
@@ -250,6 +251,7 @@ impl Shared {
             }
             // boxed: its state would enlarge the future of every poll
             Action::Read(tickets) => Box::pin(self.read(&tickets)).await,
+            Action::ReadRegister(ticket) => Box::pin(self.read_register(&ticket)).await,
             Action::Free(caches) => drop(spawn_blocking(move || drop(caches))),
         }
     }
@@ -263,7 +265,7 @@ impl Shared {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, String> {
-        let context = self.coordinator.context();
+        let context = self.ledger.coordinator.context();
         let me = (context.me(), context.replica.lifecycle.get());
         let (client, asked) = (&context.client, std::slice::from_ref(replica));
         let members = client.network.members();
@@ -281,6 +283,12 @@ impl Shared {
             client.adopt((**topology).clone(), deadline).await?;
         }
         Ok(answer?)
+    }
+
+    async fn read_register(&self, ticket: &RegisterTicket) {
+        let result = self.ledger.register_with_plans(&ticket.prefixes).await;
+        let result = result.map_err(|error| error.to_string());
+        self.input(|state| state.machine.reading_ended(ticket, &result));
     }
 
     async fn read(&self, tickets: &[ReadTicket]) {
@@ -301,9 +309,10 @@ impl Shared {
             return Vec::new();
         };
         let keys: Vec<_> = tickets.iter().map(|ticket| ticket.key().clone()).collect();
-        let reading = self
-            .coordinator
-            .read_including(first.replica.clone(), &keys, first.timeout);
+        let reading =
+            self.ledger
+                .coordinator
+                .read_including(first.replica.clone(), &keys, first.timeout);
         let all_failed = |error| vec![Some(Err(error)); tickets.len()];
         let mut results = reading.await.unwrap_or_else(all_failed);
         self.read_unexpired(tickets, &mut results).await;
@@ -323,9 +332,11 @@ impl Shared {
             return;
         };
         let keys: Vec<_> = tickets.iter().map(|ticket| ticket.key().clone()).collect();
-        let reading =
-            self.coordinator
-                .read_without_expiry(first.replica.clone(), &keys, first.timeout);
+        let reading = self.ledger.coordinator.read_without_expiry(
+            first.replica.clone(),
+            &keys,
+            first.timeout,
+        );
         for (result, again) in results.into_iter().zip(reading.await.unwrap_or_default()) {
             *result = again;
         }

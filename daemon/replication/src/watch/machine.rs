@@ -12,7 +12,7 @@ use std::{
 
 use ringmaster_shared::topology::Topology;
 
-pub use self::actions::{Action, ReadTicket};
+pub use self::actions::{Action, ReadTicket, RegisterTicket};
 #[cfg(test)]
 pub use self::actions::{PollTicket, ScanTicket};
 use self::audience::Audience;
@@ -86,7 +86,8 @@ pub struct Machine {
     idle: BTreeSet<(Time, CacheId)>,
     /// Caches that may have new work, or news for their watchers.
     touched: BTreeSet<CacheId>,
-
+    /// Caches whose gates may need a reading of the register, now or later.
+    to_check: BTreeSet<CacheId>,
     to_read: Turns,
     /// Keys in running reads.
     reading: usize,
@@ -112,7 +113,7 @@ impl Machine {
             prefixes: Multiset::default(),
             idle: BTreeSet::new(),
             touched: BTreeSet::new(),
-
+            to_check: BTreeSet::new(),
             to_read: Turns::default(),
             reading: 0,
             results: 0,

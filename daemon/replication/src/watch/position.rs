@@ -56,6 +56,7 @@ struct Sweep {
     last_number: u64,
     current: Time,
     was_stale: bool,
+    releases: u64,
 }
 
 pub enum Step {
@@ -122,10 +123,16 @@ impl Position {
             on_change: false,
             on_current: Some(since),
         });
-        if cache.current() < barrier {
+        let reached = cache.reached();
+        if reached.complete < barrier && (reached.current < barrier || !broken("gate-join-waits")) {
             let no_quorum = cache.missing_quorum(links, since);
             if now < self.heartbeat_at && (self.is_stale || no_quorum.is_none()) {
                 return Step::Wait(self.heartbeat_at, wake_up);
+            }
+            let mut gate = cache.gate.iter();
+            if no_quorum.is_none() && gate.any(|gate| gate.awaits_change_set()) {
+                (self.is_stale, self.heartbeat_at) = (false, now + HEARTBEAT);
+                return Step::Event(Event::Waiting);
             }
             return Step::Event(self.stale(no_quorum, cache, now));
         }
@@ -193,6 +200,7 @@ impl Position {
             last_number: contents.last_number(),
             current: cache.current(),
             was_stale: now > cache.current() + AGE_MAX,
+            releases: cache.releases(),
         });
         let next = contents
             .changes_by_place(self.number, sweep.after.as_ref())
@@ -205,7 +213,9 @@ impl Position {
             return Some(event);
         }
         (self.number, self.behind_since) = (sweep.last_number, None);
-        if self.number == contents.last_number() {
+        // it has only the later keys of a change set that was released on the way
+        let may_have_half = sweep.releases != cache.releases() && !broken("gate-sweep");
+        if self.number == contents.last_number() || may_have_half {
             return None;
         }
         Some(if sweep.was_stale {

@@ -10,9 +10,10 @@ use ringmaster_shared::{
 };
 
 use crate::{
+    change_sets::Ledger,
     testing::{
         key,
-        lab::{PATIENCE, TestCluster, Wire, settled, until},
+        lab::{PATIENCE, TestCluster, Wire, cluster, settled, until},
         record,
     },
     watch::{
@@ -33,7 +34,8 @@ fn watches(lab: &TestCluster, bytes: usize) -> Watches {
         read_timeout: PATIENCE,
     };
     let name = |key: &Key, _: &_, _| Bytes::from(key.to_string());
-    Watches::start(node.coordinator.clone(), topology, limits, Box::new(name))
+    let ledger = Ledger::new(node.coordinator.clone(), &cluster(), PATIENCE);
+    Watches::start(ledger, topology, limits, Box::new(name))
 }
 
 fn prefix(text: &str) -> Subject {
@@ -64,7 +66,7 @@ async fn changes(watcher: &mut Watcher) -> Vec<String> {
             },
             Event::Synced { .. } => break,
             Event::TooLarge => panic!("too large"),
-            Event::Reset | Event::Stale(_) => {}
+            Event::Reset | Event::Stale(_) | Event::Waiting => {}
         }
     }
     keys.sort();
@@ -96,7 +98,7 @@ async fn is_sent_before_a_reset(watcher: &mut Watcher, name: &str) -> bool {
                 }
                 Event::Reset => return false,
                 Event::TooLarge => panic!("too large"),
-                Event::Synced { .. } | Event::Stale(_) => {}
+                Event::Synced { .. } | Event::Stale(_) | Event::Waiting => {}
             }
         }
     };

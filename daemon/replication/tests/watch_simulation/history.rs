@@ -33,6 +33,10 @@ impl History {
         self.last
     }
 
+    pub fn latest(&self, key: &Key) -> u64 {
+        self.of(key).next_back().map_or(0, |write| write.number)
+    }
+
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.writes.keys()
     }

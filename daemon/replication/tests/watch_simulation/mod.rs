@@ -1,8 +1,9 @@
 //! The real machine of the watches, and the real quorum read, on two nodes with simulated replicas.
 //!
 //! Messages overtake each other and get lost. Replicas stop, restart, overflow and collect tombstones, partitions move,
-//! and watchers move between the nodes. Pages, batches and backlogs hold only a few keys, so each run meets their ends.
+//! and watchers move between the nodes. In every second run, change sets of nested prefixes come and go. Pages, batches and backlogs hold only a few keys, so each run meets their ends.
 
+mod deploys;
 mod history;
 mod replicas;
 mod schedules;
@@ -39,12 +40,17 @@ fn run(seed: u64) -> World {
     }
     // with few faults the watchers are mostly current, and a missed write stays visible
     let (busy, steps_per_fault) = (rng.random_range(3..20), rng.random_range(8..100));
+    let has_change_sets = seed % 2 == 1;
+    world.delays_register = true;
     for watcher in 0..world.watchers.len() {
         world.connect(watcher, watcher % 2);
     }
     for _ in 0..STEPS {
-        if rng.random_ratio(1, busy) {
+        if rng.random_ratio(1, if has_change_sets { busy * 3 } else { busy }) {
             use_keys(&mut world, rng, keys);
+        }
+        if has_change_sets && rng.random_ratio(1, busy) {
+            deploy(&mut world, rng);
         }
         if rng.random_ratio(1, steps_per_fault) {
             disturb(&mut world, rng);
@@ -78,6 +84,34 @@ fn use_keys(world: &mut World, rng: &mut StdRng, keys: &[&str]) {
     }
 }
 
+fn deploy(world: &mut World, rng: &mut StdRng) {
+    match (world.applying().choose(rng), rng.random_range(0..40)) {
+        (_, 0) => world.loses_plans = rng.random_ratio(1, 3),
+        (_, 1) => world.flood(),
+        (Some(&set), 2..34) => {
+            let is_done = !world.apply_one(set, rng.random_range(0..KEYS.len()), rng.random());
+            if is_done {
+                world.end(set);
+            }
+        }
+        (_, ..14 | 34..) => {
+            let prefix = *["p/", "p/", "p/1", "p/1", "q", ""]
+                .choose(rng)
+                .expect("not empty");
+            let mut keys = Vec::new();
+            for name in KEYS.iter().filter(|name| name.starts_with(prefix)) {
+                keys.extend(match rng.random_range(0..6) {
+                    0 => Some(format!("-{name}")),
+                    1..4 => Some((*name).to_owned()),
+                    _ => None,
+                });
+            }
+            world.commit(prefix, &keys.iter().map(String::as_str).collect::<Vec<_>>());
+        }
+        _ => {}
+    }
+}
+
 fn disturb(world: &mut World, rng: &mut StdRng) {
     let name = *NAMES[..4].choose(rng).expect("not empty");
     match rng.random_range(0..40) {
@@ -92,7 +126,7 @@ fn disturb(world: &mut World, rng: &mut StdRng) {
 
 #[test]
 fn watchers_miss_nothing_and_never_go_back() {
-    let mut totals = [0; 5];
+    let mut totals = [0; 7];
     for seed in test_base::seeds::block("RINGD_WATCH_SEED", "RINGD_WATCH_SEEDS", SEEDS) {
         let mut world = run(seed);
         assert_eq!(world.violation, None, "seed {seed}");
@@ -100,7 +134,9 @@ fn watchers_miss_nothing_and_never_go_back() {
             *total += count;
         }
     }
-    println!("changes, synced, resumes without a reset, stale, scans for a backlog: {totals:?}");
+    println!(
+        "changes, synced, resumes without a reset, stale, whole change sets, waiting, scans for a backlog: {totals:?}"
+    );
     assert!(totals.iter().all(|total| *total > 0), "{totals:?}");
 }
 
@@ -116,6 +152,14 @@ fn random_schedules_notice_a_broken_rule() {
         "watch-missing-keys",
         "watch-epoch-scan",
         "watch-retry",
+        "gate-hold",
+        "gate-read-after",
+        "gate-read-again",
+        "gate-numbers",
+        "gate-missed",
+        "gate-barrier",
+        "gate-join-waits",
+        "set-nested",
     ] {
         let is_noticed = |seed| while_broken(rule, || run(seed)).violation.is_some();
         assert!((0..SEEDS).any(is_noticed), "{rule}");

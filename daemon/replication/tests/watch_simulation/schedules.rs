@@ -8,11 +8,11 @@ use ringd_base::failpoints::while_broken;
 use super::world::{Body, Message, World, Write};
 use crate::{testing::key, watch::Scope};
 
-const ALL: &[&str] = &["a", "b", "c"];
+pub const ALL: &[&str] = &["a", "b", "c"];
 const MOMENT: Duration = Duration::from_millis(600);
 
 /// The schedule keeps the promises, and breaks one without the rule.
-fn needs(rule: &'static str, schedule: impl Fn() -> World) {
+pub fn needs(rule: &'static str, schedule: impl Fn() -> World) {
     assert_eq!(schedule().violation, None);
     assert!(
         while_broken(rule, schedule).violation.is_some(),
@@ -21,7 +21,7 @@ fn needs(rule: &'static str, schedule: impl Fn() -> World) {
 }
 
 /// One watcher of all keys, synced at node 0.
-fn watching(has_state: bool) -> World {
+pub fn watching(has_state: bool) -> World {
     let mut world = World::new();
     world.add_watcher(Scope::Prefix(String::new()), has_state);
     world.connect(0, 0);
@@ -30,7 +30,7 @@ fn watching(has_state: bool) -> World {
 }
 
 impl World {
-    fn settle(&mut self) {
+    pub fn settle(&mut self) {
         self.run(MOMENT, |_| true);
     }
 
@@ -38,7 +38,7 @@ impl World {
         self.write_key("k", has_value, on)
     }
 
-    fn write_key(&mut self, name: &str, has_value: bool, on: &[&str]) -> Write {
+    pub fn write_key(&mut self, name: &str, has_value: bool, on: &[&str]) -> Write {
         let write = self.begin(name, has_value);
         for replica in on {
             self.store(&write, replica);
@@ -46,19 +46,19 @@ impl World {
         write
     }
 
-    fn restart(&mut self, replicas: &[&str]) {
+    pub fn restart(&mut self, replicas: &[&str]) {
         for name in replicas {
             self.replicas.get(name).restart();
         }
     }
 
-    fn finished(mut self, down: Option<&str>) -> Self {
+    pub fn finished(mut self, down: Option<&str>) -> Self {
         self.finish(down);
         self
     }
 }
 
-fn is_read(message: &Message) -> bool {
+pub fn is_read(message: &Message) -> bool {
     matches!(message.body, Body::Ask(..) | Body::Answer(..))
 }
 

@@ -98,6 +98,7 @@ impl Client {
         &mut self,
         digest: Option<Digest>,
         up_to: Time,
+        (planned, joined): (&[Key], Time),
         history: &History,
     ) -> Result<(), String> {
         (self.digest, self.synced_up_to) = (digest, up_to);
@@ -111,6 +112,8 @@ impl Client {
         };
         let scope = self.subject.scope.clone();
         for key in history.keys().filter(|key| scope.contains(key)) {
+            // the age says nothing of the keys of a change set that was being applied
+            let up_to = if planned.contains(key) { joined } else { up_to };
             let promised = history.stable_before(key, began, up_to);
             if promised <= self.seen(key) {
                 continue;

@@ -1,5 +1,6 @@
 //! Two nodes with watches, their replicas and watchers, and the messages between them.
 
+mod change_sets;
 mod messages;
 mod writes;
 
@@ -21,6 +22,7 @@ use super::{
     watcher::{Client, Connection},
 };
 use crate::{
+    change_sets::{Plans, register::Register},
     coordinator::protocol::{
         messages::{ReplicaRequest, ReplicaResponse},
         quorum::Reach,
@@ -32,7 +34,9 @@ use crate::{
     watch::{
         Content, Event, Form, ScanReason, Scope, Subject, Time, WatchLimits,
         contents::Found,
-        machine::{Action, Machine, Next, PollTicket, ReadTicket, ScanTicket, Sizes},
+        machine::{
+            Action, Machine, Next, PollTicket, ReadTicket, RegisterTicket, ScanTicket, Sizes,
+        },
     },
 };
 
@@ -59,6 +63,8 @@ pub enum Body {
     Scanned(ScanTicket, Result<Vec<(Key, u64)>, String>),
     Ask(u64, ReplicaRequest),
     Answer(u64, Option<ReplicaResponse>),
+    ReadRegister(RegisterTicket),
+    RegisterRead(RegisterTicket, Result<(Arc<Register>, Plans), String>),
 }
 
 pub struct Message {
@@ -67,6 +73,14 @@ pub struct Message {
     pub body: Body,
     /// Random schedules delay some messages.
     not_before: Option<Time>,
+    /// Of the read to which it belongs.
+    key: Option<Key>,
+}
+
+impl Message {
+    pub fn is_read_of(&self, key: &Key) -> bool {
+        self.key.as_ref() == Some(key)
+    }
 }
 
 struct Read {
@@ -87,8 +101,14 @@ pub struct World {
     messages: Vec<Message>,
     reads: BTreeMap<u64, Read>,
     last_read: u64,
-    /// Changes, `Synced`, resumes without a reset, and `Stale`.
-    events: [u64; 4],
+    register: Register,
+    sets: Vec<change_sets::Set>,
+    /// Otherwise a reading of the register takes no time.
+    pub delays_register: bool,
+    /// Readings lack the keys of the plans.
+    pub loses_plans: bool,
+    /// Changes, `Synced`, resumes without a reset, `Stale`, whole change sets at a `Synced`, and `Waiting`.
+    events: [u64; 6],
 }
 
 impl World {
@@ -109,7 +129,11 @@ impl World {
             messages: Vec::new(),
             reads: BTreeMap::new(),
             last_read: 0,
-            events: [0; 4],
+            register: Register::default(),
+            sets: Vec::new(),
+            delays_register: false,
+            loses_plans: false,
+            events: [0; 6],
         }
     }
 
@@ -144,7 +168,12 @@ impl World {
     }
 
     fn send(&mut self, node: usize, replica: &NodeId, body: Body) {
+        let key = match &body {
+            Body::Ask(read, _) | Body::Answer(read, _) => self.reads.get(read),
+            _ => None,
+        };
         self.messages.push(Message {
+            key: key.map(|read| read.ticket.key().clone()),
             node,
             replica: replica.clone(),
             body,
@@ -214,9 +243,16 @@ impl World {
         connection: &Connection,
         event: Event,
     ) -> Result<(), String> {
+        let subject = &self.watchers[watcher].subject;
+        let is_gated = subject.has_state && !subject.scope.is_key();
+        let planned = match event {
+            Event::Synced { age, .. } if is_gated => self.planned_at(self.now.saturating_sub(age)),
+            _ => Vec::new(),
+        };
         let client = &mut self.watchers[watcher];
         // without state, a new watcher also waits for a failure of which it is not notified
-        let may_be_late = matches!(event, Event::Stale(_)) || !client.subject.has_state;
+        let may_be_late =
+            matches!(event, Event::Stale(_) | Event::Waiting) || !client.subject.has_state;
         if self.now < connection.waits_until && !may_be_late {
             return Err(format!("not woken for {event:?}"));
         }
@@ -234,15 +270,20 @@ impl World {
                 self.events[1] += 1;
                 self.events[2] += u64::from(connection.events == 0);
                 let up_to = connection.since.max(self.now.saturating_sub(age));
-                client.synced(digest, up_to, &self.history)?;
+                client.synced(digest, up_to, (&planned, connection.since), &self.history)?;
+                if is_gated {
+                    self.events[4] += self.whole_sets(&self.watchers[watcher])?;
+                }
             }
             Event::Stale(_) => self.events[3] += 1,
+            Event::Waiting => self.events[5] += 1,
             Event::TooLarge => panic!("a few keys fit"),
         }
         Ok(())
     }
 
     fn act(&mut self, node: usize) {
+        let mut has_input = false;
         for action in self.node(node).actions() {
             match action {
                 Action::Poll { ticket, filter } => {
@@ -264,8 +305,19 @@ impl World {
                         self.begin_read(node, ticket);
                     }
                 }
+                Action::ReadRegister(ticket) if self.delays_register => {
+                    self.send(node, &id("a"), Body::ReadRegister(ticket));
+                }
+                Action::ReadRegister(ticket) => {
+                    let reading = Ok(self.reading());
+                    self.node(node).reading_ended(&ticket, &reading);
+                    has_input = true;
+                }
                 Action::Free(_) => {}
             }
+        }
+        if has_input {
+            return self.act(node);
         }
         while let Some(woken) = self.nodes[node].next_woken() {
             let connections = self
@@ -345,7 +397,13 @@ impl World {
             if !replica.is_up {
                 replica.restart();
             }
-            replica.is_up = Some(name) != down;
+            replica.is_up = true;
+        }
+        for set in self.applying() {
+            self.complete(set);
+        }
+        if let Some(name) = down {
+            self.replicas.get(name).is_up = false;
         }
         for watcher in 0..self.watchers.len() {
             if self.watchers[watcher].connection.is_none() {

@@ -48,7 +48,7 @@ use ringmaster_shared::{
     api::{
         HEADER_ENCODED_SLASH, HEADER_REQUEST_ID,
         limits::agent_name,
-        top::{CONSOLE_AGENT, DASHBOARD_AGENT, REVERT_AGENT},
+        top::{CONSOLE_AGENT, DASHBOARD_AGENT},
         watch::WATCH_PATH,
     },
     error::ErrorCode,
@@ -535,7 +535,7 @@ async fn answer(
 /// hold all connections. A stream would keep that slot. The console's name grants nothing else, so it needs no proof.
 fn is_for_operators<B>(request: &hyper::Request<B>) -> bool {
     let is_stream = request.headers().contains_key(header::UPGRADE) || is_watch(request.uri());
-    let is_of_console = [CONSOLE_AGENT, DASHBOARD_AGENT, REVERT_AGENT].contains(&agent_of(request));
+    let is_of_console = [CONSOLE_AGENT, DASHBOARD_AGENT].contains(&agent_of(request));
     !is_stream && (is_of_console || !is_for_clients(request.uri().path()))
 }
 

@@ -11,14 +11,13 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Site, gate::Gate};
+use super::{Site, change_sets::AFTER_BEGIN, gate::Gate};
 
-const WRITE: &str = "POST /api/v1/batch/put";
 const SYNC: &str = "ringmaster sync --prefix to/ --from-prefix from/ --delete --yes";
 
 impl Site {
     /// Starts a command, and returns when it has sent `passing` requests with this start, and waits for a further one.
-    async fn held(&self, line: &str, start: &'static str, passing: usize) -> (Child, Gate) {
+    pub async fn held(&self, line: &str, start: &'static str, passing: usize) -> (Child, Gate) {
         let gate = Gate::before(endpoints(&self.cluster).remove(0), start, passing).await;
         let child = self.spawn(&format!("exec {line} --endpoint {}", gate.address));
         gate.holds_a_request().await;
@@ -27,14 +26,14 @@ impl Site {
 }
 
 #[tokio::test]
-async fn an_interrupted_sync_is_repeated_and_undone() {
+async fn an_interrupted_sync_changes_all_keys_or_none() {
     let site = Site::start(1).await;
     let deadline = |hours| jiff::Timestamp::now() + jiff::SignedDuration::from_hours(hours);
     site.import([
         json!({"key": "from/new-name", "value": 1}),
         json!({"key": "from/hash", "value": {"a": "1"}, "type": "hash"}),
         json!({"key": "from/set", "value": {"m": 1.5}, "type": "zset", "expires_at": deadline(2)}),
-        json!({"key": "from/twins", "siblings": [{"value": 1}, {"base64": "AP8="}]}),
+        json!({"key": "to/twins", "siblings": [{"value": 1}, {"base64": "AP8="}]}),
         json!({"key": "to/old-name", "value": 1}),
         json!({"key": "to/old-hash", "value": {"b": "2"}, "type": "hash"}),
         json!({"key": "to/hash", "value": {"a": "1"}, "expires_at": deadline(1)}),
@@ -47,22 +46,32 @@ async fn an_interrupted_sync_is_repeated_and_undone() {
     let before = export("to/").await;
     let plan = site.run(&SYNC.replace("--yes", "--diff")).await;
     assert!(plan.contains("Z -> hash\n"), "{plan}");
-    for (start, passing) in [(WRITE, 0), (WRITE, 1), ("DELETE ", 0)] {
+    for (start, passing, state) in [
+        ("POST /api/v1/change-sets ", 0, "interrupted"),
+        (AFTER_BEGIN, 0, "was not committed"),
+        (AFTER_BEGIN, 1, "may have been committed"),
+    ] {
         let (child, gate) = site.held(SYNC, start, passing).await;
         interrupt(&child);
         let first = wait(child).await;
         drop(gate);
-        assert_eq!(first.code, Some(130), "{first:?}");
-        let names = site.run("ringmaster list to/").await;
-        assert!(names.contains("-name\n"), "{start} {passing}: {names}");
-        assert_eq!(names.contains("new-name"), (start, passing) != (WRITE, 0));
-
-        let second = site.exits(0, SYNC).await;
-        assert_eq!(export("to/").await, export("from/").await);
-        site.undo(&second).await;
-        site.undo(&first).await;
+        assert!(
+            first.code == Some(130) && first.err.contains(state),
+            "{first:?}"
+        );
         assert_eq!(export("to/").await, before, "{start} {passing}");
     }
+    let second = site.exits(0, SYNC).await;
+    assert_eq!(export("to/").await, export("from/").await);
+    site.undo(&second).await;
+    assert_eq!(export("to/").await, before);
+
+    let back = "ringmaster sync --prefix from/ --from-prefix to/ --yes";
+    let siblings = site.exits(4, back).await;
+    assert!(
+        siblings.err.contains("has siblings for \"from/twins\""),
+        "{siblings:?}"
+    );
 }
 
 #[tokio::test]
@@ -78,22 +87,20 @@ async fn a_write_of_a_client_after_the_comparison_survives() {
     site.import(keys.map(|key| json!({"key": key, "value": 1})))
         .await;
     site.run("ringmaster put to/replaced 0").await;
-    let (child, gate) = site.held(SYNC, WRITE, 0).await;
+    let (child, gate) = site.held(SYNC, AFTER_BEGIN, 0).await;
     site.run("ringmaster put to/added 2; ringmaster put to/replaced 2; ringmaster del to/equal")
         .await;
     gate.open();
     let ended = wait(child).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    for message in ["left 2 keys alone", "did not delete 1 key"] {
-        assert!(ended.err.contains(message), "{ended:?}");
-    }
+    let message =
+        "left 2 keys alone that clients changed after the comparison: to/added, to/replaced";
+    assert!(ended.err.contains(message), "{ended:?}");
     let values = "ringmaster list to/ --values";
-    assert_eq!(
-        site.run(values).await,
-        "to/added\t2\nto/extra\t1\nto/replaced\t2\n"
-    );
+    assert_eq!(site.run(values).await, "to/added\t2\nto/replaced\t2\n");
 
-    let (child, gate) = site.held(SYNC, WRITE, 0).await;
+    site.run("ringmaster put to/extra 1").await;
+    let (child, gate) = site.held(SYNC, AFTER_BEGIN, 1).await;
     site.run("ringmaster put to/extra 2").await;
     gate.open();
     assert_eq!(wait(child).await.code, Some(1));

@@ -259,7 +259,7 @@ impl Watcher {
                 self.moves.resumed += usize::from(matches!(before, Some(Event::Requested { .. })));
                 (Event::Synced { age_ms }, Some(id.expect("an ID")))
             }
-            WatchEvent::Stale { .. } => return,
+            WatchEvent::Stale { .. } | WatchEvent::Waiting => return,
             WatchEvent::Error { code, error } => return expect_unavailable(code, &error),
             WatchEvent::Unknown => panic!("an event of an unknown type"),
         };

@@ -116,7 +116,7 @@ fn copy(text: &mut dyn BufRead, rules: Rules) -> anyhow::Result<(Input, Skipped)
 }
 
 /// Checks and copies the entries that `read` passes to its argument.
-pub(super) fn collect(
+pub(crate) fn collect(
     read: impl FnOnce(&mut dyn FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<Skipped>,
 ) -> anyhow::Result<(Input, Skipped)> {
     let mut copier = Copier::new()?;

@@ -13,12 +13,10 @@ use anyhow::ensure;
 use jiff::Timestamp;
 use ringmaster_shared::{id::ClusterId, key::Key};
 
-use super::{
-    locks::is_lock,
-    policy::{self, Candidate, Fate, Keep},
-};
+use super::policy::{self, Candidate, Fate, Keep};
 use crate::{
     data::archive::{self, Backup, Entry, History, Input, Kind, Listed, Manifest, Origin, Writer},
+    data::bulk::is_lock,
     format,
 };
 

@@ -8,14 +8,13 @@ use ringmaster_client::{Client, admin::Node};
 use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
-    observer::Observer,
     policy::Keep,
     retention::{self, Created, Draft, Losses},
 };
 use crate::{
     data::{
         archive::{self, Backup, Catalog, Choice, Entry, Origin},
-        bulk::{Cluster, Connected, Extent, Page},
+        bulk::{Cluster, Connected, Extent, Observer, Page},
     },
     format,
 };
@@ -116,7 +115,7 @@ pub async fn export(
         Ok(block_in_place(|| write(&text)))
     };
     let cluster = Cluster::connect(client, observer.notice).await?.cluster;
-    let exported = cluster.each_page(Extent::of(prefix), each).await;
+    let exported = cluster.each_page(Extent::whole(prefix), each).await;
     exported.context("the export is incomplete")
 }
 

@@ -29,6 +29,8 @@ pub struct Extent {
     pub incomplete: bool,
     /// In byte order also without a prefix, which is slower.
     pub sorted: bool,
+    /// Wait for change sets, and fail rather than show a part of one. Only with a prefix, or `sorted`.
+    pub whole: bool,
 }
 
 impl Extent {
@@ -36,6 +38,13 @@ impl Extent {
         Self {
             prefix: prefix.to_owned(),
             ..Self::default()
+        }
+    }
+
+    pub fn whole(prefix: &str) -> Self {
+        Self {
+            whole: true,
+            ..Self::of(prefix)
         }
     }
 }
@@ -92,7 +101,7 @@ impl Cluster {
         if extent.incomplete {
             return self.by_key(&extent, |_| true, &out).await;
         }
-        let mut pages = self.patient.value_pages(&extent.prefix, None);
+        let mut pages = self.patient.value_pages(&extent.prefix, None, extent.whole);
         while let Some(listed) = pages.try_next().await? {
             let entry = |(key, read)| Entry {
                 key,

@@ -24,21 +24,19 @@ use ringmaster_client::{
 use ringmaster_shared::{
     api::data::{BatchPut, BatchPutRequest},
     error::ErrorCode,
-    key::Key,
+    key::{Key, is_hidden},
 };
 use serde::de::IgnoredAny;
 
 use super::{
     Clock, Cluster,
     adding::{fail_over, fits_a_batch},
+    is_lock,
     reading::Found,
 };
 use crate::{
     collect::{Collector, Probes, snapshot::clusters},
-    data::{
-        archive::{Entry, Value},
-        backup::is_lock,
-    },
+    data::archive::{Entry, Value},
     doctor::{self, code::Code},
 };
 
@@ -56,7 +54,7 @@ impl Saved {
     }
 }
 
-pub(crate) fn hash(text: &str) -> u64 {
+fn hash(text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
     hasher.finish()
@@ -89,6 +87,10 @@ impl Tally {
     pub fn admits(&mut self, entry: &mut Entry, now: Timestamp) -> bool {
         if let Err(why) = Key::new(&entry.key) {
             self.refused.push(format!("{:?}: {why}", entry.key));
+            return false;
+        }
+        // the previous release puts them into its backups
+        if is_hidden(&entry.key) {
             return false;
         }
         if is_lock(&entry.key, &entry.values) {

@@ -5,7 +5,6 @@ use ringmaster_shared::time::TimeFormat;
 
 use crate::data::{
     archive::Value,
-    backup::restore::Mismatch,
     diff::{self, Mark},
     history::time_text,
 };
@@ -29,11 +28,18 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub(super) fn of(action: Action, mismatch: Mismatch<'a>) -> Self {
+    /// From the siblings that the key has to those that it gets.
+    pub fn between(key: &'a str, old: &'a [Value], new: &'a [Value]) -> Self {
+        let action = match (old, new) {
+            (_, []) => Action::Delete,
+            ([], _) => Action::Add,
+            _ => Action::Replace,
+        };
+        let values = [old, new];
         Self {
             action,
-            key: mismatch.key,
-            values: [mismatch.found, mismatch.wanted],
+            key,
+            values,
         }
     }
 

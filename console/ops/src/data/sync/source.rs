@@ -16,8 +16,7 @@ use super::{Folder, Refused, Wanted, files, placeholders::SUBMODULE_CURE};
 use crate::{
     data::{
         archive::{Copier, Entry, Input, Value},
-        backup::{Observer, is_lock},
-        bulk::{Cluster, Connected, Extent, Page, value_limit},
+        bulk::{Cluster, Connected, Extent, Observer, Page, is_lock, value_limit},
         exclusions::Exclusions,
     },
     format::{key_line, plural},
@@ -187,7 +186,7 @@ async fn copy_keys(
             Ok(true)
         })
     };
-    let read = cluster.each_page(Extent::of(prefix), each).await;
+    let read = cluster.each_page(Extent::whole(prefix), each).await;
     read.context("cannot read the source, so nothing was changed")?;
     if let Some(key) = example {
         let (keys, key) = (plural(doubtful, "key"), key_line(&key));

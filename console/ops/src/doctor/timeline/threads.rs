@@ -454,6 +454,10 @@ impl Threads {
                 Kind::KeyOrder => (EventCode::KeyringChanged, ""),
                 Kind::Plan => (EventCode::RingChangeStarted, ""),
                 Kind::Suppressed => (next.code(), "suppressed"),
+                // each change set has its own entry
+                _ if next.is(EventCode::ChangeSetEnded) => {
+                    (next.code(), next.first().message.as_str())
+                }
                 _ => (next.code(), next.order_summary().unwrap_or_default()),
             };
             let topic = Topic::Code(code, next.severity(), order.to_owned());

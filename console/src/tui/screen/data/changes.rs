@@ -3,10 +3,11 @@
 use ringmaster_client::history::Keys;
 use ringmaster_ops::data::{
     diff::Mark,
-    history::{Change, Changes, Wanted, diff},
+    history::{Change, Changes, Wanted, diff, revert_arguments},
 };
 use ringmaster_shared::time::TimeFormat;
 
+use super::change_sets::SetList;
 use crate::tui::{
     action::Action,
     command::Command,
@@ -26,6 +27,9 @@ pub struct ChangeList {
     /// The last answer, which stays while requests fail.
     pub found: Option<Changes>,
     pub error: Option<String>,
+    pub sets: SetList,
+    /// In place of the changes.
+    pub shows_sets: bool,
     pub selected: usize,
     /// Of the selected change.
     pub diff: Vec<(Mark, String)>,
@@ -46,6 +50,8 @@ impl ChangeList {
             keys,
             found: None,
             error: None,
+            sets: SetList::default(),
+            shows_sets: false,
             selected: 0,
             diff: Vec::new(),
             window: Window::default(),
@@ -63,7 +69,16 @@ impl ChangeList {
         self.changes().get(self.selected)
     }
 
+    /// In the list that is shown.
     pub fn select(&mut self, row: usize) {
+        if self.shows_sets {
+            self.sets.select(row);
+        } else {
+            self.select_change(row);
+        }
+    }
+
+    fn select_change(&mut self, row: usize) {
         self.selected = row.min(self.changes().len().saturating_sub(1));
         self.diff = self
             .change()
@@ -74,9 +89,13 @@ impl ChangeList {
 
     pub fn reload(&mut self) {
         (self.awaited, self.due_ms) = (None, 0);
+        self.sets.reload();
     }
 
     pub fn poll(&mut self, ctx: &mut Context, endpoint: &str) {
+        if self.shows_sets {
+            self.sets.poll(ctx, endpoint);
+        }
         if ctx.output.is_some() {
             // a revert shows as soon as its report is closed
             self.due_ms = 0;
@@ -107,8 +126,17 @@ impl ChangeList {
                     .is_some_and(|old| (&old.key, old.version.at) == (&new.key, new.version.at))
             };
             let row = found.changes.iter().position(is_selected);
+            if self.found.is_none() {
+                // it opens with whichever has changed the keys last
+                let latest = found.changes.first();
+                self.shows_sets = !latest.is_some_and(|change| found.follows_change_sets(change));
+            }
+            if found.change_sets_error.is_none() {
+                self.sets.replace(found.change_sets.clone());
+            }
+            self.shows_sets &= !self.sets.sets.is_empty();
             self.found = Some(found);
-            self.select(row.unwrap_or(0));
+            self.select_change(row.unwrap_or(0));
         }
     }
 
@@ -116,7 +144,16 @@ impl ChangeList {
         match action {
             Action::Step(by) | Action::Edge(by) => {
                 self.scroll = Scroll::default();
-                self.select(self.selected.saturating_add_signed(by));
+                let row = if self.shows_sets {
+                    self.sets.selected
+                } else {
+                    self.selected
+                };
+                self.select(row.saturating_add_signed(by));
+            }
+            Action::NextPanel => {
+                self.scroll = Scroll::default();
+                self.shows_sets = !self.shows_sets && !self.sets.sets.is_empty();
             }
             Action::Search => {
                 ctx.ask(PromptKind::Filter, self.keys.prefix());
@@ -135,16 +172,17 @@ impl ChangeList {
         None
     }
 
-    /// The selected change with all later ones of its key, or its series in the folder.
-    fn revert(&self, ctx: &Context, is_of_series: bool) -> Result<Command, String> {
-        let change = self.change().ok_or("there is no change to revert")?;
-        ctx.may_write()?;
+    /// The selected change set, the latest one of the folder, or the selected change with all later ones of its key.
+    fn revert(&self, ctx: &Context, is_of_folder: bool) -> Result<Command, String> {
         let arguments = match &self.keys {
-            Keys::Prefix(prefix) if is_of_series => change.series_arguments(prefix, &ctx.times).ok_or(
-                "the client of this change is unknown; use :revert --prefix PREFIX --before TIME",
-            )?,
-            _ => change.undo_arguments(&ctx.times),
+            _ if self.shows_sets => self.sets.undo_arguments()?,
+            Keys::Prefix(_) if is_of_folder => revert_arguments(&self.keys, &[]),
+            _ => self
+                .change()
+                .ok_or("there is no change to revert")?
+                .undo_arguments(&ctx.times),
         };
+        ctx.may_write()?;
         let arguments = [vec!["revert".to_owned()], arguments].concat();
         Ok(Command::Subcommand(Subcommand::revert(arguments)))
     }

@@ -3,6 +3,7 @@
 //! The compact layout has only the list and the value.
 
 mod answer;
+mod change_sets;
 mod changes;
 mod code;
 mod list;

@@ -11,7 +11,7 @@ use ringmaster_shared::{
     api::data::Folder,
     folder::{COUNT_MAX, folder_of},
     id::PartitionId,
-    key::{KEY_MAX_BYTES, Key},
+    key::{HIDDEN_PREFIX, KEY_MAX_BYTES, Key},
     version::Record,
 };
 
@@ -33,6 +33,8 @@ pub struct ListRequest {
     pub prefix: String,
     /// Keys with this prefix are skipped like those of a folder.
     pub except: Option<&'static str>,
+    /// Otherwise the hidden keys are skipped too.
+    pub shows_hidden: bool,
     /// Without any, there are no folders.
     pub delimiters: Vec<String>,
     /// [`Listing::after`] of the previous page.
@@ -150,10 +152,9 @@ impl<'a> Walk<'a> {
             if self.is_full() {
                 return Step::Done;
             }
-            let except = self
-                .request
-                .except
-                .filter(|prefix| key.as_str().starts_with(prefix));
+            let hidden = (!self.request.shows_hidden).then_some(HIDDEN_PREFIX);
+            let mut skipped_prefixes = self.request.except.into_iter().chain(hidden);
+            let except = skipped_prefixes.find(|prefix| key.as_str().starts_with(prefix));
             if presence == Presence::Disputed && except.is_none() {
                 let disputed = self.disputed().map(|(key, _)| key.clone());
                 return Step::Check(disputed.take(CHECKS_AT_ONCE).collect());

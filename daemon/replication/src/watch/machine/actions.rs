@@ -11,6 +11,7 @@ use ringmaster_shared::{
 };
 
 use super::Machine;
+use crate::change_sets::{Plans, register::Register};
 use crate::watch::{
     CacheId, Form, Place, ScanReason, Time,
     cache::Cache,
@@ -39,6 +40,8 @@ pub enum Action {
     },
     /// Quorum reads that include the replica of their tickets, which is the same for all.
     Read(Vec<ReadTicket>),
+    /// A quorum read of the register of change sets.
+    ReadRegister(RegisterTicket),
     /// Freeing a large cache takes long.
     Free(Vec<Cache>),
 }
@@ -67,6 +70,13 @@ pub struct ReadTicket {
     place: Place,
 }
 
+#[derive(Debug, Clone, Default)]
+pub struct RegisterTicket {
+    /// The result should have the keys of the change sets that are being applied to these.
+    pub prefixes: Vec<String>,
+    caches: Vec<CacheId>,
+}
+
 impl ReadTicket {
     pub fn key(&self) -> &Key {
         &self.place.1
@@ -82,6 +92,7 @@ impl Machine {
         }
         let mut actions = Vec::new();
         self.begin_reads(&mut actions);
+        actions.extend(self.begin_reading().map(Action::ReadRegister));
         self.begin_polls_and_scans(&mut actions);
         if !self.discarded.is_empty() {
             actions.push(Action::Free(std::mem::take(&mut self.discarded)));
@@ -91,7 +102,12 @@ impl Machine {
 
     pub fn due(&self) -> Option<Time> {
         let polls = self.links.values().filter_map(Link::due);
+        let gates = self
+            .to_check
+            .iter()
+            .filter_map(|id| self.caches.get(id)?.0.gate.as_ref());
         polls
+            .chain(gates.filter_map(|gate| gate.due()))
             .chain(self.idle.first().map(|(until, _)| *until))
             .min()
     }
@@ -101,6 +117,9 @@ impl Machine {
         let Some((cache, audience)) = self.caches.get_mut(&id) else {
             return;
         };
+        if cache.gate.is_some() {
+            self.to_check.insert(id);
+        }
         if cache.has_reads() {
             self.to_read.push(id);
         }
@@ -130,11 +149,14 @@ impl Machine {
             let Some((cache, _)) = self.caches.get_mut(&id) else {
                 continue;
             };
-            let Some((replica, place)) = cache.begin_read(read, &self.links) else {
+            let Some((replica, place)) = cache.begin_read(read, &self.links, self.now) else {
                 continue;
             };
             self.to_read.push(id);
             self.reading += 1;
+            if cache.gate.is_some() {
+                self.to_check.insert(id);
+            }
             self.stats.reads += 1;
             let is_slow = self
                 .links
@@ -159,6 +181,50 @@ impl Machine {
         }
         let rest = batches.into_values().filter(|batch| !batch.is_empty());
         actions.extend(rest.map(Action::Read));
+    }
+
+    /// One reading serves all gates that need one now.
+    fn begin_reading(&mut self) -> Option<RegisterTicket> {
+        let mut ticket = RegisterTicket::default();
+        self.to_check.retain(|id| {
+            let Some((cache, _)) = self.caches.get_mut(id) else {
+                return false;
+            };
+            if cache.begin_reading(&self.links, self.now) {
+                ticket.caches.push(*id);
+                ticket.prefixes.push(cache.subject.scope.text().to_owned());
+            }
+            cache.gate.as_ref().is_some_and(|gate| gate.due().is_some())
+        });
+        (!ticket.caches.is_empty()).then_some(ticket)
+    }
+
+    pub fn reading_ended(
+        &mut self,
+        ticket: &RegisterTicket,
+        result: &Result<(Arc<Register>, Plans), String>,
+    ) {
+        self.results += 1;
+        for id in &ticket.caches {
+            let Some((cache, _)) = self.caches.get_mut(id) else {
+                continue;
+            };
+            let Some(gate) = &mut cache.gate else {
+                continue;
+            };
+            match result {
+                Ok((register, plans)) => {
+                    if gate.reading_ended((register, plans), self.now, &mut cache.contents) {
+                        self.want_answers(*id);
+                    }
+                }
+                Err(why) => {
+                    gate.reading_failed(self.now);
+                    cache.last_error = Some(why.clone());
+                }
+            }
+            self.touched.insert(*id);
+        }
     }
 
     fn begin_polls_and_scans(&mut self, actions: &mut Vec<Action>) {
@@ -313,9 +379,10 @@ impl Machine {
                 link.pause(self.now);
             }
         }
+        let now = self.now;
         self.with_cache(ticket.cache, |cache| {
             let result = result.map_err(|why| cache.last_error = Some(why)).ok();
-            cache.read_ended(&ticket.place, ticket.id, result);
+            cache.read_ended(&ticket.place, ticket.id, result, now);
         });
     }
 

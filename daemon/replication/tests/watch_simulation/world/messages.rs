@@ -81,6 +81,9 @@ impl World {
             Body::Poll(ticket, _) | Body::Polled(ticket, _) => Body::Polled(ticket, Err(why)),
             Body::Scan(ticket, ..) | Body::Scanned(ticket, _) => Body::Scanned(ticket, Err(why)),
             Body::Ask(read, _) | Body::Answer(read, _) => Body::Answer(read, None),
+            Body::ReadRegister(ticket) | Body::RegisterRead(ticket, _) => {
+                Body::RegisterRead(ticket, Err(why))
+            }
         };
         self.send(node, &replica, failure);
     }
@@ -110,6 +113,7 @@ impl World {
             Body::Ask(read, request) => {
                 Body::Answer(read, self.serve_read(&replica, read, request))
             }
+            Body::ReadRegister(ticket) => Body::RegisterRead(ticket, Ok(self.reading())),
             answer => return self.receive(node, &replica, answer),
         };
         self.send(node, &replica, answer);
@@ -145,6 +149,7 @@ impl World {
         match answer {
             Body::Polled(ticket, result) => self.node(node).poll_ended(&ticket, result),
             Body::Scanned(ticket, result) => self.node(node).scan_ended(&ticket, result),
+            Body::RegisterRead(ticket, result) => self.node(node).reading_ended(&ticket, &result),
             Body::Answer(id, response) => {
                 if let Some(read) = self.reads.get_mut(&id) {
                     let step = match response {

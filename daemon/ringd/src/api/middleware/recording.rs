@@ -147,6 +147,7 @@ fn operation(method: &Method, route: &str) -> Option<Operation> {
         "data" => Operation::List,
         "batch/get" => Operation::BatchGet,
         "batch/put" => Operation::BatchPut,
+        "change-sets/{id}/parts/{part}" if method == Method::POST => Operation::BatchPut,
         "batch/delete" => Operation::BatchDelete,
         "batch/renew" => Operation::BatchRenew,
         "records" => Operation::Records,

@@ -1,6 +1,7 @@
 //! `/api/v1/data`: keys and values.
 
 pub mod batch;
+pub mod change_sets;
 mod conditions;
 pub mod key;
 mod lifetime;

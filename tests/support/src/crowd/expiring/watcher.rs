@@ -113,7 +113,10 @@ impl Watcher {
                     self.remove(key);
                 }
             }
-            WatchEvent::Stale { .. } | WatchEvent::Error { .. } | WatchEvent::Unknown => {}
+            WatchEvent::Stale { .. }
+            | WatchEvent::Waiting
+            | WatchEvent::Error { .. }
+            | WatchEvent::Unknown => {}
         }
     }
 

@@ -4,13 +4,14 @@ use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_client::history::{ChangeKind, Keys};
 use ringmaster_ops::{
     data::{
+        change_sets::title,
         diff::Mark,
         history::{self, Change, time_text},
     },
     format,
 };
 
-use super::short;
+use super::{change_sets, short};
 use crate::tui::{
     action::Action,
     keymap::{BACK, SELECT},
@@ -29,9 +30,33 @@ const NOTE_LINES_MAX: usize = 3;
 
 pub fn draw(view: &View, list: &ChangeList, buf: &mut Buffer, area: Rect) {
     let note = note(view, list, usize::from(area.width.saturating_sub(4)));
-    let rows = cells(list.changes().len().max(1) + 3 + note.len());
-    let [top, bottom] = above(area, rows.min(area.height * 11 / 20).max(area.height / 4));
-    draw_list(view, list, note, buf, top);
+    let rows = if list.shows_sets {
+        list.sets.sets.len()
+    } else {
+        list.changes().len().max(1) + note.len()
+    };
+    let [top, bottom] = above(
+        area,
+        cells(rows + 3)
+            .min(area.height * 11 / 20)
+            .max(area.height / 4),
+    );
+    let name = match list.keys.prefix() {
+        "" => "all keys".to_owned(),
+        name => {
+            let end = if matches!(list.keys, Keys::Prefix(_)) {
+                "…"
+            } else {
+                ""
+            };
+            short(&format::key_line(name), usize::from(area.width / 3)) + end
+        }
+    };
+    if list.shows_sets {
+        change_sets::draw(view, &list.sets, &name, buf, top);
+    } else {
+        draw_list(view, list, (&name, note), buf, top);
+    }
     draw_diff(view, list, buf, bottom);
 }
 
@@ -63,7 +88,14 @@ fn note(view: &View, list: &ChangeList, width: usize) -> Vec<Line<'static>> {
                 format::capitalised(&history::completeness(coverage, &view.ctx.times))
             )
         }
-        _ => return Vec::new(),
+        _ => match list
+            .found
+            .as_ref()
+            .and_then(|found| found.change_sets_error.as_ref())
+        {
+            Some(why) => format!("The change sets cannot be listed: {why}"),
+            None => return Vec::new(),
+        },
     };
     widget::wrap(
         &format::printable(&text),
@@ -74,15 +106,14 @@ fn note(view: &View, list: &ChangeList, width: usize) -> Vec<Line<'static>> {
     )
 }
 
-fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, area: Rect) {
+fn draw_list(
+    view: &View,
+    list: &ChangeList,
+    (name, note): (&str, Vec<Line>),
+    buf: &mut Buffer,
+    area: Rect,
+) {
     let (theme, is_folder) = (&view.theme, matches!(list.keys, Keys::Prefix(_)));
-    let name = match list.keys.prefix() {
-        "" => "all keys".to_owned(),
-        name => {
-            short(&format::key_line(name), usize::from(area.width / 3))
-                + if is_folder { "…" } else { "" }
-        }
-    };
     let figure = list.found.as_ref().map(|found| {
         let latest = found
             .more
@@ -94,24 +125,13 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
         latest.unwrap_or_default() + since.as_deref().unwrap_or("incomplete")
     });
     let may_revert = list.change().is_some() && list.has_values && !view.ctx.read_only;
-    let client = list
-        .change()
-        .and_then(|change| change.version.clients.first());
-    let series = client.map(|client| {
-        format!(
-            "undo this series of {}",
-            short(&format::printable(client.name()), 20)
-        )
-    });
+    let has_sets = !list.sets.sets.is_empty();
     let panel = Panel::new(format!("History of {name}"))
         .figure(figure.unwrap_or_default())
         .focused(true)
         .scrolls(CHANGES)
         .key_if(may_revert, Action::Undo.hint("undo this change"))
-        .key_if(
-            may_revert && is_folder && series.is_some(),
-            Action::UndoFolder.hint(series.as_deref().unwrap_or_default()),
-        )
+        .key_if(has_sets, Action::NextPanel.hint("change sets"))
         .keys(&[Action::Search.hint("prefix"), BACK, SELECT]);
     let inside = panel.draw(view, buf, area);
     let height = inside.full.height.saturating_sub(cells(note.len()));
@@ -198,11 +218,21 @@ fn only<T>(all: impl IntoIterator<Item = T>, is_shown: &[bool]) -> Vec<T> {
 }
 
 fn draw_diff(view: &View, list: &ChangeList, buf: &mut Buffer, area: Rect) {
-    let (theme, change) = (&view.theme, list.change());
-    let title = change.map_or_else(
-        || "Change".to_owned(),
-        |change| short(&format::key_line(&change.key), usize::from(area.width / 2)),
-    );
+    let theme = &view.theme;
+    let (title, time, diff) = match (list.sets.set(), list.change()) {
+        (Some(set), _) if list.shows_sets => (
+            format::capitalised(&title(set)),
+            Some(set.began_at),
+            &list.sets.diff,
+        ),
+        (_, Some(change)) => (
+            format::key_line(&change.key).to_string(),
+            Some(change.version.at),
+            &list.diff,
+        ),
+        _ => ("Change".to_owned(), None, &list.diff),
+    };
+    let title = short(&title, usize::from(area.width / 2));
     let width = usize::from(area.width.saturating_sub(6));
     let room = usize::from(area.height.saturating_sub(2));
     let line = |(mark, text): &(Mark, String)| {
@@ -219,17 +249,14 @@ fn draw_diff(view: &View, list: &ChangeList, buf: &mut Buffer, area: Rect) {
             .into_iter()
             .map(move |part| Line::styled(format!("{sign} {part}"), style))
     };
-    let top = list
-        .scroll
-        .clamped(list.diff.len().saturating_sub(room / 2 + 1));
-    let mut lines: Vec<Line> = list
-        .diff
+    let top = list.scroll.clamped(diff.len().saturating_sub(room / 2 + 1));
+    let mut lines: Vec<Line> = diff
         .iter()
         .skip(top)
         .flat_map(line)
         .take(room + 1)
         .collect();
-    if !list.has_values {
+    if !list.has_values && !list.shows_sets {
         lines.push(Line::styled(
             "Only a token that may write the keys can read their earlier values.",
             theme.quiet(),
@@ -237,8 +264,7 @@ fn draw_diff(view: &View, list: &ChangeList, buf: &mut Buffer, area: Rect) {
     }
     let panel = Panel::new(title)
         .figure(
-            change
-                .map(|change| time_text(change.version.at, &view.ctx.times))
+            time.map(|time| time_text(time, &view.ctx.times))
                 .unwrap_or_default(),
         )
         .scrolls(VALUE)

@@ -2,7 +2,10 @@
 
 use axum::http::{Method, Uri};
 use percent_encoding::percent_decode_str;
-use ringmaster_shared::{error::ErrorCode, key::Key};
+use ringmaster_shared::{
+    error::ErrorCode,
+    key::{HIDDEN_PREFIX, Key, is_hidden},
+};
 
 use crate::api::error::{ApiError, ApiResult};
 
@@ -52,6 +55,11 @@ pub fn with_plain_slashes(method: &Method, uri: &Uri) -> Option<ApiError> {
 
 /// A key in a body.
 pub fn parse(text: &str) -> ApiResult<Key> {
+    if is_hidden(text) {
+        return Err(bad(format!(
+            "keys that begin with {HIDDEN_PREFIX} are reserved for the nodes"
+        )));
+    }
     Key::new(text).map_err(|e| bad(e.to_string()))
 }
 

@@ -45,6 +45,7 @@ struct Page {
     counts: bool,
     sizes: bool,
     values: bool,
+    whole: Option<bool>,
     partial: bool,
     stale: bool,
 }
@@ -74,11 +75,13 @@ struct ListAnswer<'a> {
            ("counts" = Option<bool>, Query, description = "Count the keys of each folder, up to 10,000"),
            ("sizes" = Option<bool>, Query, description = "Report the size of each key's value"),
            ("values" = Option<bool>, Query, description = "Return the value and the context of each key, as a quorum read does"),
+           ("whole" = Option<bool>, Query, description = "With values; false: do not wait for a change set, so that the keys may show a part of it"),
            ("partial" = Option<bool>, Query, description = "Skip the partitions without a quorum, instead of returning 503"),
         ("stale" = Option<bool>, Query, description = "Like `partial`, but list those partitions from the replicas that remain"),
            ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 10,000; by default 100, or 10,000 with values"),
            ("cursor" = Option<String>, Query, description = "From the previous page")),
-    responses((status = 200, body = ListResponse)))]
+    responses((status = 200, body = ListResponse),
+              (status = 409, description = "With values: a change set has changed the keys since the first page")))]
 pub async fn list(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
@@ -103,10 +106,17 @@ pub async fn list(
     } else {
         LIMIT_DEFAULT
     };
+    let (after, since) = page
+        .cursor
+        .as_deref()
+        .map(parse_cursor)
+        .transpose()?
+        .unzip();
+    let is_whole = page.values && !page.partial && page.whole != Some(false);
     let request = ListRequest {
         limit: within(page.limit.unwrap_or(usual_limit), LIST_PAGE_MAX)?,
         values: page.values,
-        after: page.cursor.as_deref().map(position).transpose()?,
+        after,
         prefix: page.prefix,
         delimiters,
         counts: page.counts,
@@ -116,16 +126,31 @@ pub async fn list(
         ..ListRequest::default()
     };
     let service = DataService::open(&node)?;
-    let found = service.list(&request).await?;
+    let (found, number) = if is_whole {
+        let (sets, list) = (service.change_sets(), || service.list(&request));
+        let (found, number) = sets
+            .read_between(&request.prefix, since.flatten(), list)
+            .await?;
+        // the previous release refuses a cursor with a number
+        let has_number = found.after.is_some() && sets.members_of_previous_release().is_empty();
+        (found, has_number.then_some(number))
+    } else {
+        (service.list(&request).await?, None)
+    };
     let counted: u64 = found.folders.iter().map(|f| f.count.unwrap_or(1)).sum();
     let listed = Listed(found.keys.len() as u64 + counted);
-    let response = answer(&service, &found, request.values)?;
+    let response = answer(&service, &found, request.values, number)?;
     api.answers
         .answer((Extension(listed), response).into_response())
         .await
 }
 
-fn answer(service: &DataService, found: &Listing, has_values: bool) -> ApiResult<Response> {
+fn answer(
+    service: &DataService,
+    found: &Listing,
+    has_values: bool,
+    number: Option<u64>,
+) -> ApiResult<Response> {
     let mut bytes: usize = found.keys.iter().map(|key| key.as_str().len() + 3).sum();
     let mut values = Vec::with_capacity(found.records.len());
     for (key, record) in found.keys.iter().zip(&found.records) {
@@ -144,25 +169,35 @@ fn answer(service: &DataService, found: &Listing, has_values: bool) -> ApiResult
         sizes: &found.sizes,
         ttls: found.deadlines.iter().map(left).collect(),
         folders: &found.folders,
-        cursor: found.after.as_deref().map(cursor),
+        cursor: found.after.as_deref().map(|after| cursor(after, number)),
         partial: found.is_partial,
     };
     json_of_size(&answer, bytes)
 }
 
-fn cursor(position: &str) -> String {
-    match position.strip_suffix(&end_of_folder("")) {
+/// `number` stands for the change sets that the pages so far have shown.
+fn cursor(position: &str, number: Option<u64>) -> String {
+    let encoded = match position.strip_suffix(&end_of_folder("")) {
         Some(folder) => URL_SAFE_NO_PAD.encode([folder.as_bytes(), &[BEHIND_FOLDER]].concat()),
         None => URL_SAFE_NO_PAD.encode(position),
-    }
+    };
+    encoded
+        + &number
+            .map(|number| format!(".{number}"))
+            .unwrap_or_default()
 }
 
-fn position(cursor: &str) -> ApiResult<String> {
-    let bytes = URL_SAFE_NO_PAD.decode(cursor).ok();
+fn parse_cursor(cursor: &str) -> ApiResult<(String, Option<u64>)> {
+    let (encoded, number) = match cursor.split_once('.') {
+        Some((encoded, number)) => (encoded, number.parse().ok().map(Some)),
+        None => (cursor, Some(None)),
+    };
+    let bytes = URL_SAFE_NO_PAD.decode(encoded).ok();
     let position = bytes.and_then(|bytes| match bytes.split_last() {
         Some((&BEHIND_FOLDER, folder)) => str::from_utf8(folder).ok().map(end_of_folder),
         _ => String::from_utf8(bytes).ok(),
     });
     position
+        .zip(number)
         .ok_or_else(|| ApiError::bad_request("query string: cursor is not from an earlier page"))
 }

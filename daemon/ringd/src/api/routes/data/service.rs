@@ -12,6 +12,7 @@ use ringd_base::{
     time,
 };
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
+use ringd_replication::change_sets::ChangeSets;
 use ringd_replication::coordinator::{
     Abandonment, Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult,
     ReplicationError, Update, Updated, WriteOutcome, WriteRequest, WriteResult,
@@ -136,6 +137,10 @@ impl<'a> DataService<'a> {
 
     pub fn coordinator(&self) -> &Coordinator {
         &self.running.coordinator
+    }
+
+    pub fn change_sets(&self) -> &ChangeSets {
+        &self.running.change_sets
     }
 
     /// An admission slot for a read.

@@ -258,7 +258,8 @@ fn of_put(known: &Known, earlier: Option<&Known>, complete_since: Option<Timesta
     }
 }
 
-/// Removes the earlier values of a key or prefix from the journals of all members. Times and clients stay.
+/// Removes the earlier values of a key or prefix from the journals of all members, and deletes the plans of the change
+/// sets that may have them. Times and clients stay.
 #[utoipa::path(post, path = "/api/v1/versions/purge", operation_id = "purge_versions", tag = "admin", security(("token" = ["operate"])), request_body = Keys,
     params(("keep_current" = Option<bool>, Query, description = "Only the values that were replaced or deleted; a revert can still restore the current ones later")),
     responses((status = 200, description = "What each member has done; the purge is complete if `failed` is empty", body = PurgeResponse)))]
@@ -278,7 +279,15 @@ pub async fn purge(
         Keys::Prefix(_) => "purge the history of a prefix",
     };
     log_request(&node, AdminCommand::PurgeHistory, what);
-    Ok(Json(
-        versions::purge(&node, &running, keys, query.keep_current).await,
-    ))
+    let journals = versions::purge(&node, &running, keys.clone(), query.keep_current);
+    let (mut response, plans) = tokio::join!(journals, running.change_sets.purge(&keys));
+    match plans {
+        Ok(plans) => response.change_sets = plans,
+        Err(error) => {
+            let why = format!("cannot delete the plans of change sets: {error}");
+            response.purged.remove(&node.facts.id);
+            response.failed.entry(node.facts.id.clone()).or_insert(why);
+        }
+    }
+    Ok(Json(response))
 }

@@ -134,7 +134,7 @@ impl BlockingRead<'_> {
                 Event::Changed(state) => return Ok(state),
                 Event::Stale(lag) if !waits_for_quorum => return Err(watching::lag_error(&lag)),
                 Event::TooLarge => return Err(watching::too_large()),
-                Event::Reset | Event::Synced { .. } | Event::Stale(_) => {}
+                Event::Reset | Event::Synced { .. } | Event::Stale(_) | Event::Waiting => {}
             }
         }
     }

@@ -206,6 +206,7 @@ impl Events {
         let event = match event {
             Ok(Event::Changed(state)) => return (self.format.change(state), Some(self)),
             Ok(Event::Reset) => WatchEvent::Reset,
+            Ok(Event::Waiting) => WatchEvent::Waiting,
             Ok(Event::Synced { digest, age }) => WatchEvent::Synced {
                 id: self.ids.zip(digest).map(|(ids, digest)| ids.text(digest)),
                 // rounded up, because it is a promise

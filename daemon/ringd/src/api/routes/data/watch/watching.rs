@@ -28,12 +28,15 @@ pub fn open(
     let topology = node.topology.current().filter(|_| serves(node));
     let topology = topology.ok_or_else(|| not_serving(node))?;
     let watches = api.watches.get_or_init(|| {
-        let (coordinator, cluster) = (service.coordinator().clone(), service.cluster().clone());
+        let (ledger, cluster) = (
+            service.change_sets().ledger().clone(),
+            service.cluster().clone(),
+        );
         let encode = move |key: &_, record: &_, has_values| {
             events::of_key(&cluster, key, record, has_values)
         };
         Watches::start(
-            coordinator,
+            ledger,
             topology,
             node.config.limits.watches,
             Box::new(encode),

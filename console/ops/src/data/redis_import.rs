@@ -20,8 +20,10 @@ use ringmaster_shared::{
 };
 
 pub use self::source::{credentials_in, is_url};
-use super::{Entry, Input, Skipped, Value, input};
-use crate::data::{backup::Observer, bulk::Clock};
+use crate::data::{
+    archive::{Entry, Input, Skipped, Value, input},
+    bulk::{Clock, Observer},
+};
 
 /// The keys of one pipeline.
 const PAGE_KEYS: usize = 256;

@@ -4,14 +4,14 @@
 
 use std::{
     fs::File,
-    io::{BufRead, BufReader, Read, Seek},
+    io::{BufRead, BufReader, Read, Seek, Write},
     path::Path,
 };
 
 use anyhow::{Context, bail, ensure};
 use jiff::Timestamp;
 use ringmaster_client::history::Step;
-use ringmaster_shared::text::strip_bom;
+use ringmaster_shared::{api::change_sets::ChangeSet, id::ClusterId, text::strip_bom};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
@@ -27,6 +27,15 @@ pub(super) enum Line {
     End(Summary),
 }
 
+impl Line {
+    pub fn write(&self, mut out: impl Write) -> anyhow::Result<()> {
+        let written = serde_json::to_writer(&mut out, self).map_err(Into::into);
+        written
+            .and_then(|()| out.write_all(b"\n"))
+            .context("cannot write the plan")
+    }
+}
+
 /// The first line.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Head {
@@ -35,10 +44,13 @@ pub struct Head {
     /// Of the steps' keys, which are in byte order. A plan for one key has none, and neither has an older plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// The ID of the change set that it undoes. The cluster has that one's plan, so this one has no steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change_set: Option<String>,
 }
 
 /// The last line.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Summary {
     pub steps: u64,
     /// Keys that have no step because their earlier value is lost or in doubt.
@@ -59,11 +71,28 @@ pub fn create(dir: Option<&Path>) -> anyhow::Result<NamedTempFile> {
     created.with_context(|| format!("cannot write the plan in {}", dir.display()))
 }
 
-/// Whether [`create`] has chosen this path, and not the operator.
-pub fn is_temporary(plan: &Path) -> bool {
+pub fn write_for_change_set(
+    plan: &File,
+    cluster: &ClusterId,
+    set: &ChangeSet,
+) -> anyhow::Result<()> {
+    let head = Head {
+        cluster_id: cluster.to_string(),
+        to: set.began_at,
+        prefix: None,
+        change_set: Some(set.id.clone()),
+    };
+    Line::Revert(head).write(plan)?;
+    Line::End(Summary::default()).write(plan)
+}
+
+/// Deletes a plan whose path [`create`] has chosen, and not the operator, because it holds values.
+pub fn discard_if_temporary(plan: &Path) {
     let name = plan.file_name().unwrap_or_default().to_string_lossy();
     let dir = std::path::absolute(std::env::temp_dir()).ok();
-    name.starts_with(TEMPORARY) && plan.parent() == dir.as_deref()
+    if name.starts_with(TEMPORARY) && plan.parent() == dir.as_deref() {
+        drop(std::fs::remove_file(plan));
+    }
 }
 
 pub(super) struct Lines<'a> {

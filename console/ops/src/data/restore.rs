@@ -7,6 +7,7 @@ mod compare;
 mod deadlines;
 mod redis_keys;
 mod selection;
+pub mod undo;
 
 use std::{collections::HashSet, path::Path, pin::pin};
 
@@ -21,20 +22,17 @@ use ringmaster_shared::{
 };
 use tokio::task::spawn_blocking;
 
+use self::undo::{Recorder, Undo};
 pub use self::{
-    compare::{Difference, Mismatch, MismatchKind, Obstacle},
+    compare::{Difference, Mismatch, MismatchKind},
     selection::Selection,
-};
-use super::{
-    observer::Observer,
-    save::verify,
-    undo::{Recorder, Undo},
 };
 use crate::{
     cluster::release::Unsupported,
     data::{
         archive::{self, Backup, Choice, Entry, Input},
-        bulk::{AT_ONCE, Clock, Cluster, Connected, Saved, Tally},
+        backup::verify,
+        bulk::{AT_ONCE, Clock, Cluster, Connected, Observer, Saved, Tally},
         exclusions::Exclusions,
     },
 };
@@ -218,20 +216,8 @@ impl Restore {
 
     /// Writes what is absent, and replaces what is saved.
     async fn write(&self, saved: &Saved) -> anyhow::Result<Tally> {
-        let progress = self.observer.counting("restored", self.input.keys());
-        self.write_some(saved, |_| true, progress).await
-    }
-
-    /// Like [`Self::write`], for the keys that `is_chosen` accepts.
-    pub(crate) async fn write_some(
-        &self,
-        saved: &Saved,
-        is_chosen: impl Fn(&str) -> bool,
-        mut progress: impl FnMut(u64),
-    ) -> anyhow::Result<Tally> {
-        let (mut tally, mut done) = (Tally::default(), 0);
-        let entries = self.input.entries()?;
-        let entries = entries.filter(|read| read.as_ref().map_or(true, |e| is_chosen(&e.key)));
+        let mut progress = self.observer.counting("restored", self.input.keys());
+        let (mut tally, mut done, entries) = (Tally::default(), 0, self.input.entries()?);
         let writes = batches(entries, &self.plan.selection).map_ok(|entries| async move {
             let count = entries.len() as u64;
             let written = self.cluster.restore(entries, saved, self.clock);
@@ -247,7 +233,7 @@ impl Restore {
     }
 
     /// Deletes the saved keys that the input does not have.
-    pub(crate) async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
+    async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
         let hash = |entry: &Entry| Key::new(&entry.key).map_or(0, |key| key.hash());
         let known = self
             .input

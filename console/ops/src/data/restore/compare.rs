@@ -8,17 +8,15 @@ use ringmaster_shared::{
     api::{data::BATCH_MAX, expiry::TTL_MAX},
     key::Key,
 };
-use thiserror::Error;
 
-use super::{Restore, Selection, batches};
+use super::{
+    Restore, Selection, batches,
+    undo::{self, Recorder},
+};
 use crate::{
     data::{
         archive::{self, Backup, Entry, Value},
-        backup::{
-            is_lock,
-            undo::{self, Recorder},
-        },
-        bulk::{AT_ONCE, Found, Tally, value_limit},
+        bulk::{AT_ONCE, Found, Refused, Tally, is_lock, value_limit},
     },
     format,
 };
@@ -44,16 +42,11 @@ impl Difference {
     /// Fails if the token or the disks would not allow the run.
     pub fn ensure_allowed(&self) -> anyhow::Result<()> {
         match &self.obstacle {
-            Some(why) => bail!(Obstacle(why.clone())),
+            Some(why) => bail!(Refused(why.clone())),
             None => Ok(()),
         }
     }
 }
-
-/// The token or the disks do not allow the run. Nothing was written.
-#[derive(Debug, Error)]
-#[error("{0}")]
-pub struct Obstacle(String);
 
 /// A key that is not the same in the input and in the cluster.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +57,8 @@ pub struct Mismatch<'a> {
     pub found: &'a [Value],
     /// Its values in the input.
     pub wanted: &'a [Value],
+    /// Of the read that has found them.
+    pub context: &'a str,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -185,13 +180,14 @@ impl Comparison<'_, '_> {
     fn entry(&mut self, entry: Entry, found: Found) -> anyhow::Result<()> {
         let (difference, overwrites) = (&mut self.difference, self.restore.plan.overwrite);
         let now = self.restore.clock.now();
-        let mut report = |kind, found: &[Value]| {
+        let mut report = |kind, found: &[Value], context: &str| {
             let (key, wanted) = (&entry.key, &entry.values);
             (self.each)(Mismatch {
                 kind,
                 key,
                 found,
                 wanted,
+                context,
             });
         };
         let old = match found {
@@ -200,22 +196,22 @@ impl Comparison<'_, '_> {
                 difference.equal += 1;
                 return Ok(());
             }
-            Found::Values(values, _) if is_lock(&entry.key, &values) => {
-                report(MismatchKind::Locked, &values);
+            Found::Values(values, context) if is_lock(&entry.key, &values) => {
+                report(MismatchKind::Locked, &values, &context);
                 difference.left_alone.locks.insert(entry.key);
                 return Ok(());
             }
             Found::Values(values, context) => {
                 difference.differ += 1;
-                report(MismatchKind::Differs, &values);
+                report(MismatchKind::Differs, &values, &context);
                 if !overwrites {
                     return Ok(());
                 }
                 Some((values, context))
             }
-            Found::Nothing(_) => {
+            Found::Nothing(context) => {
                 difference.missing += 1;
-                report(MismatchKind::Missing, &[]);
+                report(MismatchKind::Missing, &[], &context);
                 None
             }
         };
@@ -292,6 +288,7 @@ impl Comparison<'_, '_> {
             key: &key,
             found: &values,
             wanted: &[],
+            context: &context,
         });
         if deletes {
             self.changed.push(key.clone());

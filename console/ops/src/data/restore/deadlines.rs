@@ -7,8 +7,7 @@ use super::Plan;
 use crate::{
     data::{
         archive::Input,
-        backup::observer::Observer,
-        bulk::{Clock, Cluster},
+        bulk::{Clock, Cluster, Observer},
     },
     format,
 };

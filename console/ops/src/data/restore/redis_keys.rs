@@ -6,7 +6,7 @@ use ringmaster_shared::{
 };
 use tokio::task::spawn_blocking;
 
-use crate::data::{archive::Input, backup::observer::Observer};
+use crate::data::{archive::Input, bulk::Observer};
 
 /// Only warns, because a cluster without databases takes any key with their prefix.
 pub(super) async fn check(

@@ -1,0 +1,67 @@
+//! The routes of change sets. Each request can be repeated at any node.
+
+use std::time::Duration;
+
+use ringmaster_shared::api::{
+    change_sets::{
+        AbortRequest, BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, CommitRequest,
+        PATH, PartResponse, UploadRequest, UploadResponse,
+    },
+    feature::Feature,
+};
+
+use super::{Node, PATIENT_TIMEOUT, encode, get, path};
+use crate::Result;
+
+/// A node reads each part before it commits the plan.
+const TIME_PER_PART: Duration = Duration::from_millis(20);
+
+impl Node<'_> {
+    pub async fn change_sets(self, query: &ChangeSetsQuery) -> Result<ChangeSetsResponse> {
+        let parameters = [
+            ("prefix", Some(query.prefix.clone())),
+            ("name", query.name.clone()),
+            ("limit", query.limit.map(|limit| limit.to_string())),
+        ];
+        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let response = patient.call(get(path(PATH, &parameters))).await;
+        self.using(Feature::LIST_CHANGE_SETS, response).await
+    }
+
+    pub async fn begin_change_set(self, request: &BeginRequest) -> Result<ChangeSet> {
+        let response = self.post(PATH, request).await;
+        self.using(Feature::BEGIN_CHANGE_SET, response).await
+    }
+
+    pub async fn upload_plan(
+        self,
+        id: &str,
+        part: u32,
+        request: &UploadRequest,
+    ) -> Result<UploadResponse> {
+        let response = self.post(&part_path(id, part), request).await;
+        self.using(Feature::UPLOAD_PLAN, response).await
+    }
+
+    pub async fn read_plan(self, id: &str, part: u32) -> Result<PartResponse> {
+        let response = self.call(get(part_path(id, part))).await;
+        self.using(Feature::READ_PLAN, response).await
+    }
+
+    pub async fn commit_change_set(self, id: &str, parts: u32) -> Result<ChangeSet> {
+        let patient = self.with_timeout(self.timeout + TIME_PER_PART * parts);
+        let route = format!("{PATH}/{}/commit", encode(id));
+        let response = patient.post(&route, &CommitRequest { parts }).await;
+        self.using(Feature::COMMIT_CHANGE_SET, response).await
+    }
+
+    pub async fn abort_change_set(self, id: &str, force: bool) -> Result<ChangeSet> {
+        let route = format!("{PATH}/{}/abort", encode(id));
+        let response = self.post(&route, &AbortRequest { force }).await;
+        self.using(Feature::ABORT_CHANGE_SET, response).await
+    }
+}
+
+fn part_path(id: &str, part: u32) -> String {
+    format!("{PATH}/{}/parts/{part}", encode(id))
+}

@@ -1,0 +1,187 @@
+//! Undoes one change set by its plan: each key that still has the new value gets the old one again.
+
+use std::pin::pin;
+
+use anyhow::bail;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use ringmaster_client::history::Skip;
+use ringmaster_shared::api::change_sets::{BeginRequest, ChangeSet, PlanEntry, PlannedWrite};
+
+use super::{Applied, Preview};
+use crate::data::{
+    archive::Value,
+    bulk::{AT_ONCE, Cluster, Found, Observer},
+    change_sets::{self, Draft},
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Equal,
+    Restore,
+    Delete,
+    ChangedLater,
+}
+
+/// `found` has the siblings of the key. A value whose deadline has passed is the same as none.
+fn verdict(old: Option<&Value>, new: Option<&Value>, found: &[Value], now: Timestamp) -> Verdict {
+    let holds = |planned: Option<&Value>| match (found, planned) {
+        ([], planned) => planned.is_none_or(|value| value.is_due(now)),
+        ([only], Some(planned)) => only.continues(planned),
+        _ => false,
+    };
+    match old.filter(|old| !old.is_due(now)) {
+        // first, because the change set may only have moved the deadline
+        Some(old) if holds(new) && found != std::slice::from_ref(old) => Verdict::Restore,
+        _ if holds(old) => Verdict::Equal,
+        None if holds(new) => Verdict::Delete,
+        _ => Verdict::ChangedLater,
+    }
+}
+
+pub struct Undo<'a> {
+    pub cluster: &'a Cluster,
+    pub set: &'a ChangeSet,
+    /// The cluster's time.
+    pub now: Timestamp,
+    pub observer: Observer,
+}
+
+impl Undo<'_> {
+    /// Changes nothing.
+    pub async fn preview(&self) -> anyhow::Result<Preview> {
+        let (mut preview, mut keys) = (Preview::default(), 0);
+        let mut progress = self.observer.counting("compared", self.set.keys);
+        {
+            let mut parts = pin!(self.compare(&mut preview));
+            while parts.try_next().await?.is_some() {
+                keys += self.set.keys / u64::from(self.set.parts);
+                progress(keys);
+            }
+        }
+        Ok(preview)
+    }
+
+    pub async fn apply(&self) -> anyhow::Result<(Preview, Applied)> {
+        let request = BeginRequest {
+            prefix: self.set.prefix.clone(),
+            reverts: Some(self.set.id.clone()),
+            ..BeginRequest::default()
+        };
+        let draft = Draft::begin(self.cluster, &request, self.observer).await?;
+        let mut preview = Preview::default();
+        let writes = self
+            .compare(&mut preview)
+            .map_ok(|writes| stream::iter(writes).map(Ok));
+        draft.upload(writes.try_flatten()).await?;
+        let mut applied = Applied {
+            already: preview.equal,
+            ..Applied::default()
+        };
+        applied.add_result(draft.commit().await?);
+        Ok((preview, applied))
+    }
+
+    /// The writes that undo each part of the plan.
+    fn compare(
+        &self,
+        preview: &mut Preview,
+    ) -> impl Stream<Item = anyhow::Result<Vec<PlannedWrite>>> {
+        let parts = change_sets::plan(self.cluster.patient(), self.set);
+        let parts = parts.map_err(change_sets::refusal);
+        let reads = parts.map_ok(|entries| async {
+            let keys: Vec<String> = entries.iter().map(|entry| entry.key.clone()).collect();
+            let found = self.cluster.get(&keys).await?;
+            anyhow::Ok(entries.into_iter().zip(found))
+        });
+        reads.try_buffered(AT_ONCE).map(move |part| {
+            let writes = part?.map(|(entry, found)| self.undo(entry, found, preview));
+            writes.filter_map(Result::transpose).collect()
+        })
+    }
+
+    fn undo(
+        &self,
+        entry: PlanEntry,
+        found: Found,
+        preview: &mut Preview,
+    ) -> anyhow::Result<Option<PlannedWrite>> {
+        let PlanEntry { key, old, new } = entry;
+        let (found, context) = match found {
+            Found::Values(values, context) => (values, context),
+            Found::Nothing(context) => (Vec::new(), context),
+            Found::Unreadable(why) => bail!("cannot read {key:?}: {why}"),
+        };
+        let [before, after] = [old.clone(), new].map(|value| value.map(change_sets::value));
+        let (count, new) = match verdict(before.as_ref(), after.as_ref(), &found, self.now) {
+            Verdict::Restore => (&mut preview.restore, old),
+            Verdict::Delete => (&mut preview.delete, None),
+            Verdict::Equal => {
+                preview.equal += 1;
+                return Ok(None);
+            }
+            Verdict::ChangedLater => {
+                preview
+                    .skipped
+                    .entry(Skip::ChangedLater)
+                    .or_default()
+                    .add(&key);
+                return Ok(None);
+            }
+        };
+        count.add(&key);
+        Ok(Some(PlannedWrite { key, context, new }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmaster_client::admin::Content;
+
+    use super::*;
+
+    /// `a`, or `a5` for one that expires at second 5. The time is second 4.
+    fn values(words: &str) -> Vec<Value> {
+        let value = |word: &str| Value {
+            content: Content::Raw(word[..1].into()),
+            expires_at: word[1..]
+                .parse()
+                .ok()
+                .and_then(|at| Timestamp::from_second(at).ok()),
+        };
+        words.split_whitespace().map(value).collect()
+    }
+
+    #[test]
+    fn only_keys_that_still_have_the_new_value_go_back() {
+        use Verdict::{ChangedLater, Delete, Equal, Restore};
+        let now = Timestamp::from_second(4).expect("a time");
+        for (old, new, found, wanted) in [
+            ("a", "b", "b", Restore),
+            ("a", "", "", Restore),
+            ("", "b", "b", Delete),
+            ("a", "b", "a", Equal),
+            ("a", "a", "a", Equal),
+            ("", "b", "", Equal),
+            ("a", "b", "c", ChangedLater),
+            ("a", "b", "", ChangedLater),
+            ("a", "", "c", ChangedLater),
+            ("a", "b", "b c", ChangedLater),
+            ("a", "b", "b9", ChangedLater),
+            ("a5", "", "", Restore),
+            ("a3", "", "", Equal),
+            ("a3", "b", "b", Delete),
+            ("a", "b3", "", Restore),
+            ("a", "b5", "b9", Restore),
+            ("a5", "a9", "a9", Restore),
+        ] {
+            let got = verdict(
+                values(old).first(),
+                values(new).first(),
+                &values(found),
+                now,
+            );
+            assert_eq!(got, wanted, "{old} -> {new}, and then {found}");
+        }
+    }
+}

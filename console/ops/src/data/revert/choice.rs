@@ -1,0 +1,140 @@
+//! Which recorded change set a revert undoes. Pure. All lists have the latest first.
+
+use ringmaster_shared::api::{change_sets::ChangeSet, top::ClientId};
+
+use crate::data::change_sets::is_in_effect;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Choice {
+    Undo(ChangeSet),
+    /// It is empty, uncommitted or reverted.
+    Nothing(ChangeSet),
+    Unknown,
+    /// The cluster has not kept its plan.
+    NoPlan(ChangeSet),
+    /// It also changes keys outside the prefix that the operator has named.
+    Wider(ChangeSet),
+    /// All of them are in effect.
+    Several(Vec<ChangeSet>),
+}
+
+/// Whether the client has this token, agent or address.
+pub fn is_named(client: &ClientId, name: &str) -> bool {
+    client.token == name || client.agent == name || client.address == name
+}
+
+fn of(set: &ChangeSet, prefix: &str) -> Choice {
+    let choice = match set {
+        _ if !is_in_effect(set) => Choice::Nothing,
+        _ if !set.prefix.starts_with(prefix) => Choice::Wider,
+        _ if !set.has_plan => Choice::NoPlan,
+        _ => Choice::Undo,
+    };
+    choice(set.clone())
+}
+
+/// Among the change sets of one name. Each attempt of a retried job has that name, but usually only one has changed keys.
+pub fn named(sets: &[ChangeSet], prefix: &str) -> Choice {
+    let in_effect: Vec<&ChangeSet> = sets.iter().filter(|set| is_in_effect(set)).collect();
+    let reverted = sets.iter().find(|set| set.reverted_by.is_some());
+    match in_effect[..] {
+        [] => reverted
+            .or(sets.first())
+            .map_or(Choice::Unknown, |set| of(set, prefix)),
+        [only] => of(only, prefix),
+        _ => Choice::Several(in_effect.into_iter().cloned().collect()),
+    }
+}
+
+/// The position of the latest change set, also an empty or uncommitted one, so that a failed job never undoes the deploy
+/// before its own. Reverts do not count, so that a retry changes nothing.
+pub fn latest_position(sets: &[ChangeSet], client: Option<&str>) -> Option<usize> {
+    let is_wanted = |set: &ChangeSet| client.is_none_or(|name| is_named(&set.client, name));
+    sets.iter().position(|set| !set.is_revert && is_wanted(set))
+}
+
+pub fn latest(sets: &[ChangeSet], prefix: &str, client: Option<&str>) -> Choice {
+    latest_position(sets, client).map_or(Choice::Unknown, |at| of(&sets[at], prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A word for each change set: `a` applied, `e` empty, `u` uncommitted, `r` reverted, `i` incomplete, and `v` a revert.
+    /// Further letters: `p` without a plan, `w` of a wider prefix, `o` by another token.
+    fn sets(words: &str) -> Vec<ChangeSet> {
+        let set = |(at, word): (usize, &str)| {
+            let state = match &word[..1] {
+                "u" => "uncommitted",
+                "r" => "reverted",
+                "i" => "incomplete",
+                _ => "applied",
+            };
+            let set = json!({
+                "id": at.to_string(), "state": state, "began_at": "2027-01-31T14:07:31Z", "keys": 1, "parts": 1,
+                "prefix": if word.contains('w') { "" } else { "c/" },
+                "client": {"token": if word.contains('o') { "other" } else { "ci" }, "agent": "", "address": ""},
+                "has_plan": !word.contains('p'), "is_revert": word == "v", "reverted_by": (word == "r").then_some("x"),
+                "added": u8::from(!["e", "u", "i"].contains(&word)), "replaced": 0, "deleted": 0, "skipped": 0,
+            });
+            serde_json::from_value(set).expect("valid")
+        };
+        words.split_whitespace().enumerate().map(set).collect()
+    }
+
+    fn text(choice: Choice) -> String {
+        match choice {
+            Choice::Undo(set) => format!("undo {}", set.id),
+            Choice::Nothing(set) => format!("nothing {}", set.id),
+            Choice::Unknown => "unknown".to_owned(),
+            Choice::NoPlan(set) => format!("no plan {}", set.id),
+            Choice::Wider(set) => format!("wider {}", set.id),
+            Choice::Several(sets) => format!("several {}", sets.len()),
+        }
+    }
+
+    #[test]
+    fn a_name_selects_the_one_attempt_that_is_in_effect() {
+        for (attempts, chosen) in [
+            ("", "unknown"),
+            ("a", "undo 0"),
+            ("e a", "undo 1"),
+            ("a u", "undo 0"),
+            ("a r", "undo 0"),
+            ("i", "undo 0"),
+            ("e r", "nothing 1"),
+            ("u", "nothing 0"),
+            ("ap", "no plan 0"),
+            ("aw", "wider 0"),
+            ("a e a", "several 2"),
+        ] {
+            assert_eq!(text(named(&sets(attempts), "c/")), chosen, "{attempts}");
+        }
+    }
+
+    #[test]
+    fn a_prefix_never_selects_a_revert_or_the_deploy_before_the_latest() {
+        for (deploys, client, chosen) in [
+            ("", None, "unknown"),
+            ("v", None, "unknown"),
+            ("a a", None, "undo 0"),
+            ("e a", None, "nothing 0"),
+            ("u a", None, "nothing 0"),
+            ("v r a", None, "nothing 1"),
+            ("ap a", None, "no plan 0"),
+            ("aw a", None, "wider 0"),
+            ("ao a", None, "undo 0"),
+            ("ao a", Some("ci"), "undo 1"),
+            ("ao", Some("ci"), "unknown"),
+        ] {
+            assert_eq!(
+                text(latest(&sets(deploys), "c/", client)),
+                chosen,
+                "{deploys}"
+            );
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The change sets in `ringmaster history`: their table, and the keys of one of them.
+
+use std::pin::pin;
+
+use futures_util::TryStreamExt;
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    data::{
+        change_sets::{self, NO_PLAN, counts_text, is_in_effect, label, title},
+        history::time_text,
+        sync::Change,
+    },
+    format::{self, key_line},
+};
+use ringmaster_shared::{api::change_sets::ChangeSet, time::TimeFormat};
+
+use super::{offer, undo_command};
+use crate::{
+    cli::{
+        args::HistoryArgs,
+        error::{CliError, Result},
+        table::{Table, or_dash},
+        verbs::sync::print_change,
+    },
+    exit::{self, Exit},
+    output::{is_closed, report},
+};
+
+/// Without keys, `history` lists all change sets, or those of one name.
+pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
+    let (output, name) = (args.output.output, args.change_set.as_deref());
+    let found = change_sets::list(client, args.keys().prefix(), name, args.limit).await?;
+    let sets = &found.change_sets;
+    output.print(&found, lines(sets, &output.times()))?;
+    if found.more {
+        report!("there are earlier change sets; --limit shows more");
+    }
+    let Some(name) = name else {
+        if sets.is_empty() {
+            report!(
+                "no change set is known; `history KEY` and `history --prefix PREFIX` show single changes"
+            );
+        }
+        return Ok(exit::OK);
+    };
+    if sets.is_empty() {
+        return Err(CliError::failed(format!(
+            "no change set that this token may read has the name or ID {name:?}"
+        )));
+    }
+    for set in sets.iter().filter(|set| set.keys > 0) {
+        if !set.counts.skipped_keys.is_empty() {
+            let keys: Vec<_> = set
+                .counts
+                .skipped_keys
+                .iter()
+                .map(|key| format::shell_word(key))
+                .collect();
+            report!(
+                "change set {} has skipped keys that clients changed first: {}",
+                set.id,
+                keys.join(", ")
+            );
+        }
+        if args.diff && set.has_plan {
+            output.lines([String::new(), format!("change set {}", set.id)]);
+            print_plan(client, set, args).await?;
+        } else if args.diff {
+            report!(
+                "the cluster does not have the values of change set {}: {NO_PLAN}",
+                set.id
+            );
+        }
+    }
+    offer_undo(client, sets.iter());
+    Ok(exit::OK)
+}
+
+async fn print_plan(client: &Client, set: &ChangeSet, args: &HistoryArgs) -> Result<()> {
+    let mut parts = pin!(change_sets::plan(client, set));
+    while !is_closed()
+        && let Some(entries) = parts.try_next().await?
+    {
+        for entry in entries {
+            let [old, new] = [entry.old, entry.new].map(|value| value.map(change_sets::value));
+            let change = Change::between(&entry.key, old.as_slice(), new.as_slice());
+            print_change(change, true, args.output.output);
+        }
+    }
+    Ok(())
+}
+
+/// Offers the first of these change sets that a revert can undo.
+pub fn offer_undo<'a>(client: &Client, mut sets: impl Iterator<Item = &'a ChangeSet>) {
+    if let Some(set) = sets
+        .find(|set| is_in_effect(set))
+        .filter(|set| set.has_plan)
+    {
+        let kind = if set.is_revert { "the revert in " } else { "" };
+        offer(&format!("{kind}{}", title(set)), &undo_command(client, set));
+    }
+}
+
+pub fn lines(sets: &[ChangeSet], times: &TimeFormat) -> Vec<String> {
+    if sets.is_empty() {
+        return Vec::new();
+    }
+    Table::of(sets)
+        .left("TIME", |set| time_text(set.began_at, times))
+        .left("CHANGE SET", |set| label(set, sets))
+        .left("ID", |set| &set.id)
+        .left("STATE", |set| format::word(&set.state))
+        .left("TOKEN", |set| {
+            or_dash(Some(&set.client.token).filter(|token| !token.is_empty()))
+        })
+        .left("PREFIX", |set| {
+            if set.prefix.is_empty() {
+                "*".into()
+            } else {
+                key_line(&set.prefix)
+            }
+        })
+        .left("KEYS", counts_text)
+        .lines()
+}

@@ -1,0 +1,272 @@
+//! The revert of a change set, and the abort of one that has stalled.
+
+use jiff::Timestamp;
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    data::{
+        bulk::{Cluster, Connected, cluster_time},
+        change_sets::{self, NO_PLAN, counts_text, title},
+        history::{Change, authors_text, time_text},
+        revert::{
+            Applied, Preview,
+            change_set::Undo,
+            choice::Choice,
+            plan::{self, Summary},
+            selection::{Selected, Selector},
+        },
+    },
+    format::{self, key_line},
+};
+use ringmaster_shared::{
+    api::change_sets::{ChangeSet, ChangeSetState},
+    time::TimeFormat,
+};
+
+use super::{
+    PlanFile,
+    report::{self, Document},
+    report_only_a_plan,
+};
+use crate::{
+    cli::{
+        args::{Common, RevertArgs},
+        error::{CliError, Result},
+        long_work::OBSERVER,
+        verbs::history::{of_reading, revert_command, undo_command},
+    },
+    exit::{self, Exit},
+    output::{Output, notice, report},
+};
+
+pub async fn preview(
+    client: &Client,
+    selector: Selector<'_>,
+    common: &Common,
+    args: &RevertArgs,
+) -> Result<Exit> {
+    let (output, times) = (args.output.output, &args.output.output.times());
+    let Connected { cluster, id, .. } =
+        Cluster::connect(client, notice).await.map_err(of_reading)?;
+    let selected = selector
+        .select(cluster.patient(), false)
+        .await
+        .map_err(refused)?;
+    let (set, is_in_effect) = chosen(client, selector, selected, times)?;
+    if set.state == ChangeSetState::Applying {
+        return Err(CliError::refused(format!(
+            "{} is still being applied ({}); --yes waits for its end, and --abort ends one that has stalled",
+            title(&set),
+            counts_text(&set)
+        )));
+    }
+    let mut preview = Preview::default();
+    if is_in_effect {
+        let undo = undo(client, &cluster, &set).await?;
+        preview = undo.preview().await.map_err(CliError::of_bulk)?;
+        output.lines(report::preview_lines(
+            heading(&set, undo.now, times),
+            &preview,
+        ));
+    }
+    let file = PlanFile::create(common, args)?;
+    plan::write_for_change_set(file.file.as_file(), &id, &set)?;
+    let path = file.save(!common.dry_run && output == Output::Json && preview.steps() > 0)?;
+    output.json(&Document {
+        preview: Some(&preview),
+        change_set: Some(&set),
+        plan: path.as_deref(),
+        applied: None,
+    })?;
+    if preview.steps() > 0 {
+        report_only_a_plan(&undo_command(client, &set));
+    } else if is_in_effect {
+        report!("the plan changes no key");
+    }
+    Ok(exit::OK)
+}
+
+pub async fn apply(client: &Client, selector: Selector<'_>, output: Output) -> Result<Exit> {
+    let times = &output.times();
+    let cluster = Cluster::connect(client, notice)
+        .await
+        .map_err(of_reading)?
+        .cluster;
+    let selected = selector
+        .select(cluster.patient(), true)
+        .await
+        .map_err(refused)?;
+    let (set, is_in_effect) = chosen(client, selector, selected, times)?;
+    let (mut preview, mut applied) = (Preview::default(), Applied::default());
+    if is_in_effect {
+        let undo = undo(client, &cluster, &set).await?;
+        (preview, applied) = undo.apply().await.map_err(CliError::of_bulk)?;
+        output.lines(report::preview_lines(
+            heading(&set, undo.now, times),
+            &preview,
+        ));
+    }
+    let document = Document {
+        preview: Some(&preview),
+        change_set: Some(&set),
+        ..Document::default()
+    };
+    report::applied(&applied, Summary::default(), &document, output)
+}
+
+fn refused(error: ringmaster_client::Error) -> CliError {
+    CliError::of_bulk(change_sets::refusal(error))
+}
+
+async fn undo<'a>(client: &Client, cluster: &'a Cluster, set: &'a ChangeSet) -> Result<Undo<'a>> {
+    Ok(Undo {
+        cluster,
+        set,
+        now: cluster_time(client).await.map_err(of_reading)?,
+        observer: OBSERVER,
+    })
+}
+
+fn heading(set: &ChangeSet, now: Timestamp, times: &TimeFormat) -> String {
+    format!(
+        "undo {} of {} by {} at {}, {} ago",
+        title(set),
+        format::shell_word(&set.prefix),
+        authors_text(std::slice::from_ref(&set.client)),
+        time_text(set.began_at, times),
+        format::age(format::between(set.began_at, now))
+    )
+}
+
+/// The change set, and whether there is something to undo. If not, it says why.
+fn chosen(
+    client: &Client,
+    selector: Selector,
+    selected: Selected,
+    times: &TimeFormat,
+) -> Result<(ChangeSet, bool)> {
+    if let Some(later) = &selected.later {
+        return Err(ambiguity(client, &selected.choice, later, times));
+    }
+    let offer = |set: &ChangeSet| format!("\n  {}", undo_command(client, set));
+    Err(CliError::refused(match selected.choice {
+        Choice::Undo(set) => return Ok((set, true)),
+        Choice::Nothing(set) => {
+            let why = match (&set.reverted_by, set.state) {
+                (Some(revert), _) => format!("was reverted already, by change set {revert}"),
+                (None, ChangeSetState::Uncommitted) => "was not committed".to_owned(),
+                (None, _) => "has changed no key".to_owned(),
+            };
+            report!("{} {why}, so there is nothing to undo", title(&set));
+            return Ok((set, false));
+        }
+        Choice::Unknown => unknown(selector),
+        Choice::NoPlan(set) => format!(
+            "the cluster does not have the old values of {}: {NO_PLAN}. The undo backup of its sync has them",
+            title(&set)
+        ),
+        Choice::Wider(set) => format!(
+            "{} has the shorter prefix {:?}, and is undone only as a whole:{}",
+            title(&set),
+            set.prefix,
+            offer(&set)
+        ),
+        Choice::Several(sets) => {
+            let line = |set: &ChangeSet| {
+                format!(
+                    "{}    # {} {}",
+                    offer(set),
+                    time_text(set.began_at, times),
+                    key_line(&set.prefix)
+                )
+            };
+            format!(
+                "{} change sets with this name have changed keys; undo those that you mean, the latest first:{}",
+                sets.len(),
+                sets.iter().map(line).collect::<String>()
+            )
+        }
+    }))
+}
+
+fn unknown(selector: Selector) -> String {
+    match (selector.name, selector.client) {
+        (Some(name), _) => format!(
+            "no change set that this token may read has the name or ID {name:?}; `ringmaster history` lists them"
+        ),
+        (None, client) => format!(
+            "no change set{} is known for these keys; with key history, --before TIME undoes all changes since a time",
+            client
+                .map(|name| format!(" by {name:?}"))
+                .unwrap_or_default()
+        ),
+    }
+}
+
+/// The operator may mean a write that is in no change set.
+fn ambiguity(client: &Client, choice: &Choice, later: &Change, times: &TimeFormat) -> CliError {
+    let (by, at) = (
+        authors_text(&later.version.clients),
+        time_text(later.version.at, times),
+    );
+    let mut why = format!(
+        "the latest change is in no change set: {by} has written {} at {at}. To undo that write:\n  {}\n\
+         To undo all changes since a time, add --before TIME.",
+        key_line(&later.key),
+        revert_command(client, later.undo_arguments(times), Some("--yes"))
+    );
+    if let Choice::Undo(set) | Choice::Wider(set) = choice {
+        why = format!(
+            "{why} To undo {}, which came before:\n  {}",
+            title(set),
+            undo_command(client, set)
+        );
+    }
+    CliError::refused(why)
+}
+
+/// Ends the change sets of this name that are being applied, and keeps its uncommitted ones from committing.
+pub async fn abort(client: &Client, selector: Selector<'_>, args: &RevertArgs) -> Result<Exit> {
+    let mut sets = selector.list(client).await.map_err(refused)?;
+    if sets.is_empty() {
+        return Err(CliError::refused(unknown(selector)));
+    }
+    sets.retain(|set| {
+        matches!(
+            set.state,
+            ChangeSetState::Applying | ChangeSetState::Uncommitted
+        )
+    });
+    for set in sets.iter_mut().filter(|_| args.yes) {
+        let aborted = client
+            .write(|node| node.abort_change_set(&set.id, true))
+            .await;
+        *set = aborted.map_err(CliError::Order)?;
+    }
+    let line = |set: &ChangeSet| {
+        format!(
+            "{}: {}, {}",
+            title(set),
+            format::word(&set.state),
+            counts_text(set)
+        )
+    };
+    args.output.output.print(
+        &serde_json::json!({"change_sets": sets}),
+        sets.iter().map(line),
+    )?;
+    if sets.is_empty() {
+        report!("it has ended, so there is nothing to abort");
+    } else if !args.yes {
+        report!(
+            "an abort leaves the keys as they are, so readers may see a part of the change set until you revert it"
+        );
+        report!("this is only the plan, nothing was changed; --yes applies it");
+    }
+    for set in sets
+        .iter()
+        .filter(|set| set.state == ChangeSetState::Incomplete && set.has_plan)
+    {
+        report!("to undo what it has changed: {}", undo_command(client, set));
+    }
+    Ok(exit::OK)
+}

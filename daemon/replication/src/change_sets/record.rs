@@ -1,0 +1,121 @@
+//! The record of one change set: its client, its progress and its result. Pure. Its JSON is a stored format.
+
+use std::time::Duration;
+
+use ringd_base::{failpoints::broken, time::timestamp_of_ms};
+use ringmaster_shared::api::{
+    change_sets::{ChangeSet, ChangeSetState, KeyCounts},
+    top::ClientId,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    plan::Manifest,
+    register::{Claim, Register},
+};
+
+/// A change set must commit within this time.
+pub const OPEN_FOR: Duration = Duration::from_secs(3600);
+/// Every record and every plan can stay this long, so that a stalled change set can be completed.
+pub const LIFETIME_MIN: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    pub(crate) claim: Claim,
+    pub(crate) name: Option<String>,
+    pub(crate) client: ClientId,
+    /// Unix milliseconds, like all times here.
+    pub(crate) began_at: u64,
+    pub(crate) expires_at: u64,
+    /// Otherwise its end deletes the plan, so that no replaced secret stays.
+    pub(crate) keeps_plan: bool,
+    pub(crate) is_revert: bool,
+    pub(crate) reverts: Option<String>,
+    pub(crate) reverted_by: Option<String>,
+    pub(crate) progress: Progress,
+    pub(crate) end: Option<End>,
+}
+
+/// Where an applier continues.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The number of finished [steps](Manifest::steps).
+    pub steps: usize,
+    pub counts: KeyCounts,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    /// Its number in the register. An empty change set has none, because it excludes no other.
+    pub number: Option<u64>,
+    pub at: u64,
+    pub manifest: Manifest,
+    pub is_complete: bool,
+}
+
+impl Record {
+    pub fn prefix(&self) -> &str {
+        &self.claim.prefix
+    }
+
+    pub fn token(&self) -> &str {
+        &self.client.token
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        &self.claim.id
+    }
+
+    pub(crate) fn plan_expires_at(&self) -> u64 {
+        if self.keeps_plan {
+            self.expires_at
+        } else {
+            self.began_at + LIFETIME_MIN.as_millis() as u64
+        }
+    }
+
+    pub(crate) fn age(&self, now_ms: u64) -> Duration {
+        Duration::from_millis(now_ms.saturating_sub(self.began_at))
+    }
+
+    /// Sorts records by their commits. One without a number follows the latest commit before its beginning.
+    pub(crate) fn position(&self, register: &Register) -> (u64, bool, u64) {
+        let applying = register.applying_with_id(self.id());
+        let ended = self.end.as_ref().and_then(|end| end.number);
+        let own = ended.or(applying.map(|(entry, _)| entry.number));
+        if broken("set-order") {
+            return (self.began_at, false, 0);
+        }
+        let number = own.unwrap_or(self.claim.began_after);
+        (number, own.is_none(), self.began_at)
+    }
+
+    /// The register must have been read before the record, because an end changes them in the other order.
+    pub(crate) fn shown(&self, register: &Register, has_plan: bool) -> ChangeSet {
+        let applying = register.applying_with_id(self.id());
+        let manifest = applying.map(|(_, commit)| &commit.manifest);
+        let manifest = manifest.or(self.end.as_ref().map(|end| &end.manifest));
+        ChangeSet {
+            id: self.claim.id.clone(),
+            name: self.name.clone(),
+            prefix: self.claim.prefix.clone(),
+            client: self.client.clone(),
+            state: match &self.end {
+                _ if applying.is_some() => ChangeSetState::Applying,
+                None => ChangeSetState::Uncommitted,
+                Some(_) if self.reverted_by.is_some() => ChangeSetState::Reverted,
+                Some(end) if end.is_complete => ChangeSetState::Applied,
+                Some(_) => ChangeSetState::Incomplete,
+            },
+            began_at: timestamp_of_ms(self.began_at),
+            ended_at: self.end.as_ref().map(|end| timestamp_of_ms(end.at)),
+            keys: manifest.map_or(0, |manifest| manifest.keys),
+            parts: manifest.map_or(0, |manifest| manifest.parts),
+            has_plan: has_plan && self.keeps_plan && manifest.is_some_and(|plan| plan.keys > 0),
+            counts: self.progress.counts.clone(),
+            is_revert: self.is_revert,
+            reverts: self.reverts.clone(),
+            reverted_by: self.reverted_by.clone(),
+        }
+    }
+}

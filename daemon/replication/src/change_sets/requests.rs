@@ -1,0 +1,343 @@
+//! What clients do with change sets: begin, upload, commit, abort, list them, and read keys between them.
+//!
+//! A client may repeat each request at any node. The caller has checked its permission.
+
+use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ringd_base::{backoff::Backoff, failpoints::broken, list::with_commas};
+use ringmaster_shared::{
+    api::{
+        change_sets::{BeginRequest, ChangeSet, ChangeSetState, ChangeSetsQuery, PART_BYTES},
+        top::ClientId,
+    },
+    id::NodeId,
+    key::Key,
+    release,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    ChangeSetError::{self, Busy, Refused, Unknown},
+    ChangeSets, Line, Record, Result, Write,
+    ledger::PLAN_KEYS,
+    plan::{Manifest, PlanKeys},
+    record::{End, LIFETIME_MIN, OPEN_FOR, Progress},
+    register::{Claim, Register, Standing, overlap},
+};
+use crate::coordinator::{interrupted, value_of};
+
+/// Between two readings of the register by a request that waits.
+const WAITING: Backoff = Backoff::from_millis(2, 100);
+/// A commit waits this long for the end, and then reports the progress.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+const PARTS_AT_ONCE: usize = 8;
+
+pub struct Beginning {
+    pub request: BeginRequest,
+    pub client: ClientId,
+    /// The length of the shortest prefix that the client may write, and with which the request's prefix begins.
+    pub scope: usize,
+}
+
+fn busy() -> ChangeSetError {
+    Busy(
+        "a change set is being applied to these keys; retry, and run `ringmaster doctor` if it lasts"
+            .to_owned(),
+    )
+}
+
+impl ChangeSets {
+    /// The reachable members whose release knows no change sets. Their watchers would see half of one.
+    pub fn members_of_previous_release(&self) -> Vec<NodeId> {
+        let client = &self.ledger().context().client;
+        let members = client.network.members();
+        let reachable = members.iter().filter(|m| m.state.status.is_reachable());
+        let ids = reachable.map(|member| member.state.id.clone());
+        ids.filter(|id| client.runs_previous_release(id)).collect()
+    }
+
+    fn ensure_upgraded(&self) -> Result<()> {
+        let older = self.members_of_previous_release();
+        if older.is_empty() {
+            return Ok(());
+        }
+        Err(Refused(release::change_set_refusal(with_commas(older))))
+    }
+
+    async fn idle_register(&self, prefix: &str, deadline: Instant) -> Result<Arc<Register>> {
+        for retry in 0.. {
+            let register = self.ledger().register().await?;
+            if register.is_idle(prefix) || broken("set-begin-waits") {
+                return Ok(register);
+            }
+            if Instant::now() + WAITING.delay(retry) > deadline {
+                break;
+            }
+            sleep(WAITING.delay(retry)).await;
+        }
+        Err(busy())
+    }
+
+    /// The client reads the keys after this, so a commit that follows it makes its comparison outdated.
+    pub async fn begin(&self, beginning: Beginning) -> Result<ChangeSet> {
+        let (ledger, request) = (self.ledger(), beginning.request);
+        self.ensure_upgraded()?;
+        let deadline = Instant::now() + ledger.timeout / 2;
+        let register = self.idle_register(&request.prefix, deadline).await?;
+        if let Some(target) = &request.reverts {
+            let target = ledger.record(target).await?;
+            let target = target.filter(|target| target.prefix() == request.prefix);
+            let target = target.ok_or(Unknown)?;
+            if target.end.is_none() || (target.reverted_by.is_some() && !broken("set-revert-once"))
+            {
+                return Err(Refused(
+                    "that change set is uncommitted, or was reverted already".to_owned(),
+                ));
+            }
+        }
+        let journals = ledger.context().replica.store.journals();
+        let now = ledger.coordinator.checked_time().await;
+        let record = Record {
+            keeps_plan: request.name.is_some()
+                || request.reverts.is_some()
+                || journals.covering(&request.prefix).is_some(),
+            claim: Claim {
+                id: format!("{:012x}", rand::random::<u64>() >> 16),
+                prefix: request.prefix,
+                scope: beginning.scope,
+                began_after: register.number,
+            },
+            name: request.name,
+            client: beginning.client,
+            began_at: now,
+            expires_at: now + self.0.settings.max_age.max(LIFETIME_MIN).as_millis() as u64,
+            is_revert: request.is_revert || request.reverts.is_some(),
+            reverts: request.reverts,
+            reverted_by: None,
+            progress: Progress::default(),
+            end: None,
+        };
+        ledger.create_record(&record).await?;
+        self.0.cleanup_wanted.notify_one();
+        Ok(record.shown(&register, false))
+    }
+
+    /// Stores a part with the first of these writes and the present values of their keys. Returns how many it has.
+    pub async fn upload(&self, record: &Record, part: u32, writes: Vec<Write>) -> Result<usize> {
+        if record.end.is_some() {
+            return Err(Refused("this change set has ended".to_owned()));
+        }
+        let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
+        let (mut writes, mut lines, mut bytes) = (writes.into_iter(), Vec::new(), 0);
+        let reading = self.ledger().read_each(&keys, |found| {
+            let old = value_of(found).cloned();
+            lines.extend(writes.next().map(|write| Line { write, old }));
+            bytes += lines.last().map_or(0, Line::bytes);
+            bytes < PART_BYTES
+        });
+        reading.await?;
+        if self.ledger().create_part(record, part, &lines).await? {
+            return Ok(lines.len());
+        }
+        let stored = self.ledger().part(record.id(), part).await?;
+        let is_repeated = |stored: &Vec<Line>| {
+            let stored_keys = stored.iter().map(|line| &line.write.key);
+            stored_keys.eq(keys.iter().take(stored.len()))
+        };
+        let stored = stored.filter(is_repeated);
+        let stored = stored.ok_or_else(|| Refused(format!("part {part} has other keys")))?;
+        Ok(stored.len())
+    }
+
+    /// Commits the plan, and waits a moment for its end. A repetition only waits, and takes over if nothing happens.
+    pub async fn commit(&self, record: Record, parts: u32) -> Result<ChangeSet> {
+        let (sets, id) = (self.clone(), record.id().to_owned());
+        let steps_before = record.progress.steps;
+        // a client that leaves must not keep this node from applying what it has committed
+        let committing = self.spawn(async move { sets.commit_once(&record, parts).await });
+        committing.await.ok().flatten().ok_or_else(interrupted)??;
+        let waiting = timeout(REPORT_AFTER, self.until_ended(&id)).await;
+        waiting.unwrap_or(Ok(()))?;
+        let register = self.ledger().register().await?;
+        let record = self.ledger().record(&id).await?.ok_or(Unknown)?;
+        let shown = record.shown(&register, true);
+        match shown.state {
+            ChangeSetState::Uncommitted => {
+                self.0.cleanup_wanted.notify_one();
+                return Err(Refused(
+                    "an overlapping change set has committed first, or a revert has aborted this one; no key was changed"
+                        .to_owned(),
+                ));
+            }
+            ChangeSetState::Applying if record.progress.steps == steps_before => {
+                self.apply_here(&id, true);
+            }
+            _ => {}
+        }
+        Ok(shown)
+    }
+
+    /// Afterwards the change set is committed, or never will be.
+    async fn commit_once(&self, record: &Record, parts: u32) -> Result<()> {
+        let (ledger, claim) = (self.ledger(), record.claim.clone());
+        if record.end.is_some() || ledger.register().await?.standing(&claim) != Standing::Open {
+            return Ok(());
+        }
+        if parts == 0 {
+            return self.end_empty(record).await;
+        }
+        let sealed = self.seal(record, parts).await;
+        let now = ledger.coordinator.time_to_show();
+        let manifest = match sealed {
+            // an earlier request may be about to commit it, or may have ended it and deleted the plan
+            Err(refusal @ (Refused(_) | ChangeSetError::TooLarge(_))) => {
+                let is_refused =
+                    self.abort(record, false).await?.state == ChangeSetState::Uncommitted;
+                return if is_refused { Err(refusal) } else { Ok(()) };
+            }
+            sealed => sealed?,
+        };
+        let commit = move |register: &mut Register| register.commit(&claim, &manifest, now);
+        match ledger.edit_register(commit).await? {
+            Standing::Applying => self.apply_here(record.id(), false),
+            Standing::Open => {
+                return Err(Busy(
+                    "too many change sets are being applied; retry".to_owned(),
+                ));
+            }
+            Standing::Closed => {}
+        }
+        Ok(())
+    }
+
+    /// Checks the whole plan, and stores the list of its keys.
+    async fn seal(&self, record: &Record, parts: u32) -> Result<Manifest> {
+        let (ledger, mut manifest, mut hashes) = (self.ledger(), Manifest::default(), Vec::new());
+        self.ensure_upgraded()?;
+        let reads = stream::iter(0..parts).map(|part| ledger.part(record.id(), part));
+        let mut reads = pin!(reads.buffered(PARTS_AT_ONCE));
+        while let Some(lines) = reads.try_next().await? {
+            let missing = || Refused(format!("part {} of the plan is missing", manifest.parts));
+            let lines = lines.ok_or_else(missing)?;
+            manifest.add(&lines)?;
+            hashes.extend(lines.iter().map(|line| PlanKeys::hash(&line.write.key)));
+        }
+        if record.age(ledger.coordinator.time_to_show()) > OPEN_FOR {
+            return Err(Refused(
+                "this change set began more than an hour ago, so its comparison is outdated"
+                    .to_owned(),
+            ));
+        }
+        let keys = PlanKeys::of_hashes(hashes);
+        ledger.create_plan_keys(record, &keys).await?;
+        Ok(manifest)
+    }
+
+    /// An empty change set does not enter the register, so it refuses no other one and delays no reader.
+    async fn end_empty(&self, record: &Record) -> Result<()> {
+        let end = End {
+            number: None,
+            at: self.time_after_writes(),
+            manifest: Manifest::default(),
+            is_complete: true,
+        };
+        let ended = self.store_end(record.id(), end, None).await?;
+        ended.inspect(|record| self.report_end(record));
+        Ok(())
+    }
+
+    async fn until_ended(&self, id: &str) -> Result<()> {
+        for retry in 0.. {
+            let ended = self.0.applier_ended.notified();
+            if self.0.appliers.lock().contains_key(id) {
+                ended.await;
+            } else if self
+                .ledger()
+                .register()
+                .await?
+                .applying_with_id(id)
+                .is_some()
+            {
+                sleep(WAITING.delay(retry)).await;
+            } else {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps a change set from committing. With `force`, it also ends one that is being applied, as incomplete.
+    pub async fn abort(&self, record: &Record, force: bool) -> Result<ChangeSet> {
+        let (ledger, claim) = (self.ledger(), record.claim.clone());
+        if record.end.is_none() {
+            let now = ledger.coordinator.time_to_show();
+            let abort = move |register: &mut Register| register.abort(&claim, now);
+            ledger.edit_register(abort).await?;
+            self.0.cleanup_wanted.notify_one();
+        }
+        let mut register = ledger.register().await?;
+        if let Some((entry, commit)) = register.applying_with_id(record.id()).filter(|_| force) {
+            self.end(entry.number, commit, None).await?;
+            register = ledger.register().await?;
+        }
+        let record = ledger.record(record.id()).await?.ok_or(Unknown)?;
+        let has_plan = ledger.plan_keys(record.id()).await?.is_some();
+        Ok(record.shown(&register, has_plan))
+    }
+
+    /// All that match the query, the latest first.
+    pub async fn list(&self, query: &ChangeSetsQuery) -> Result<Vec<ChangeSet>> {
+        let ledger = self.ledger();
+        let (register, mut records) = ledger.records().await?;
+        records.retain(|record| {
+            let is_named = |name| Some(name) == record.name.as_ref() || name == record.id();
+            overlap(record.prefix(), &query.prefix) && query.name.as_ref().is_none_or(is_named)
+        });
+        if records.is_empty() {
+            return Ok(Vec::new());
+        }
+        let plans = ledger.list(ledger.listing_of(PLAN_KEYS)).await?.keys;
+        let plans: HashSet<Key> = plans.into_iter().collect();
+        let shown = |record: &Record| {
+            let has_plan = plans.contains(&ledger.key(PLAN_KEYS, record.id())?);
+            Ok(record.shown(&register, has_plan))
+        };
+        records.iter().map(shown).collect()
+    }
+
+    /// Runs `read` while no change set writes keys with this prefix. Also returns a number for further reads that must
+    /// see the same change sets, which pass it as `since`.
+    pub async fn read_between<
+        T,
+        E: From<ChangeSetError>,
+        F: Future<Output = std::result::Result<T, E>>,
+    >(
+        &self,
+        prefix: &str,
+        since: Option<u64>,
+        read: impl Fn() -> F,
+    ) -> std::result::Result<(T, u64), E> {
+        let deadline = Instant::now() + self.ledger().timeout / 2;
+        // any earlier reading serves as the first of the two, so a read usually needs only the second
+        let mut before = self.ledger().earlier_register();
+        loop {
+            if since.is_none() && !before.is_idle(prefix) {
+                before = self.idle_register(prefix, deadline).await?;
+            }
+            let (found, number) = (read().await?, since.unwrap_or(before.number));
+            before = self.ledger().register().await?;
+            if before.commits_after(number, prefix).next().is_none() || broken("set-listing") {
+                return Ok((found, before.number));
+            }
+            if since.is_some() {
+                let why =
+                    "a change set has changed these keys since the first page; list them again";
+                return Err(Refused(why.to_owned()).into());
+            }
+            if Instant::now() > deadline {
+                return Err(busy().into());
+            }
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! `/api/v1/change-sets`: changes of many keys of a prefix that take effect together, or not at all.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::top::ClientId;
+use crate::{
+    json_text::JsonText,
+    time,
+    version::{RawField, ValueType},
+};
+
+pub const PATH: &str = "/api/v1/change-sets";
+/// The keys that one change set may change.
+pub const KEYS_MAX: u64 = 1_000_000;
+/// The size of its plan, which has each key with its old and its new value.
+pub const PLAN_BYTES_MAX: u64 = 2 << 30;
+/// A part of a plan ends with the key that takes it past this size.
+pub const PART_BYTES: usize = 1 << 20;
+pub const NAME_BYTES_MAX: usize = 128;
+
+/// Accepts the text as the name of a change set, or says why not.
+pub fn name(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() {
+        return Err("the name of a change set is empty; is a variable unset?".to_owned());
+    }
+    if text.len() > NAME_BYTES_MAX || text.contains(char::is_control) {
+        return Err(format!(
+            "the name of a change set has at most {NAME_BYTES_MAX} bytes, and no control characters"
+        ));
+    }
+    Ok(text.to_owned())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeSetState {
+    /// It has changed no key.
+    Uncommitted,
+    /// The nodes are writing its keys.
+    Applying,
+    Applied,
+    /// Another change set has undone it.
+    Reverted,
+    /// An operator has aborted it, or its plan was lost. It may have changed some keys.
+    Incomplete,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChangeSet {
+    pub id: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    pub prefix: String,
+    pub client: ClientId,
+    pub state: ChangeSetState,
+    #[schema(value_type = String, format = DateTime)]
+    pub began_at: Timestamp,
+    /// Later than all its writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub ended_at: Option<Timestamp>,
+    /// The number of keys in its committed plan.
+    pub keys: u64,
+    /// The number of parts of that plan.
+    pub parts: u32,
+    /// Whether the cluster still has the plan, which a revert needs.
+    pub has_plan: bool,
+    #[serde(flatten)]
+    pub counts: KeyCounts,
+    /// Whether it is a revert, also one to a time.
+    pub is_revert: bool,
+    /// The ID of the change set that it undoes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverts: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverted_by: Option<String>,
+}
+
+/// What a change set has done so far. Nodes also store this.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyCounts {
+    pub added: u64,
+    pub replaced: u64,
+    pub deleted: u64,
+    /// Keys that a client has changed after the comparison. They keep that client's value.
+    pub skipped: u64,
+    /// The first of those keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped_keys: Vec<String>,
+}
+
+impl KeyCounts {
+    const NAMED_MAX: usize = 100;
+    const NAMED_BYTES_MAX: usize = 8 * 1024;
+
+    pub fn skip(&mut self, key: &str) {
+        self.skipped += 1;
+        self.name(key);
+    }
+
+    pub fn add(&mut self, other: &Self) {
+        self.added += other.added;
+        self.replaced += other.replaced;
+        self.deleted += other.deleted;
+        self.skipped += other.skipped;
+        for key in &other.skipped_keys {
+            self.name(key);
+        }
+    }
+
+    pub fn written(&self) -> u64 {
+        self.added + self.replaced + self.deleted
+    }
+
+    fn name(&mut self, key: &str) {
+        let bytes = || self.skipped_keys.iter().map(String::len).sum::<usize>();
+        if self.skipped_keys.len() < Self::NAMED_MAX && bytes() < Self::NAMED_BYTES_MAX {
+            self.skipped_keys.push(key.to_owned());
+        }
+    }
+}
+
+/// `POST /api/v1/change-sets`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BeginRequest {
+    /// All its keys begin with this.
+    pub prefix: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    #[serde(default)]
+    pub is_revert: bool,
+    /// The ID of the change set that it undoes, which must have the same prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverts: Option<String>,
+}
+
+/// The parameters of `GET /api/v1/change-sets`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeSetsQuery {
+    /// Only those whose prefix begins with this one, or with which this one begins.
+    pub prefix: String,
+    /// Only those with this name or ID.
+    pub name: Option<String>,
+    pub limit: Option<usize>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChangeSetsResponse {
+    /// The latest first, in the order of their commits.
+    pub change_sets: Vec<ChangeSet>,
+    /// There are earlier ones.
+    pub more: bool,
+}
+
+/// `POST /api/v1/change-sets/{id}/parts/{part}`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UploadRequest {
+    /// 1 to 256, with different keys.
+    pub entries: Vec<PlannedWrite>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedWrite {
+    pub key: String,
+    /// Of the read that the client has compared. A key that has changed since then is skipped.
+    pub context: String,
+    /// Absent to delete the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new: Option<PlannedValue>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedValue {
+    #[schema(value_type = Value)]
+    pub value: JsonText,
+    /// As in a read.
+    #[serde(default, skip_serializing_if = "ValueType::is_json")]
+    #[schema(value_type = Option<RawField>)]
+    pub raw: ValueType,
+    #[serde(
+        default,
+        deserialize_with = "time::optional_timestamp_field",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UploadResponse {
+    /// The part has this many of the first entries. If their old values fill it, the rest belong in another part.
+    pub taken: usize,
+}
+
+/// `GET /api/v1/change-sets/{id}/parts/{part}`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PartResponse {
+    pub entries: Vec<PlanEntry>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PlanEntry {
+    pub key: String,
+    /// Absent if the key had no value. Of siblings, it is the winner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old: Option<PlannedValue>,
+    /// Absent for a delete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new: Option<PlannedValue>,
+}
+
+/// `POST /api/v1/change-sets/{id}/commit`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CommitRequest {
+    /// The plan consists of the parts from 0 to one less than this.
+    pub parts: u32,
+}
+
+/// `POST /api/v1/change-sets/{id}/abort`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AbortRequest {
+    /// Also end a change set that is being applied, which leaves it incomplete.
+    pub force: bool,
+}
+
+/// A change set that makes no progress, in the status of a node that tries to apply it. It has no name and no prefix,
+/// because every token may read a status.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StalledChangeSet {
+    pub id: String,
+    #[schema(value_type = String, format = DateTime)]
+    pub since: Timestamp,
+    /// Why the latest attempt has failed.
+    pub error: String,
+}

@@ -1,0 +1,147 @@
+//! Measures deploys and their reverts with the console beside each daemon: a small sync until a live map has it, and
+//! a sync and a revert of many keys.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::ensure;
+use ringmaster_client::Client;
+use tokio::time::sleep;
+
+use crate::{
+    backup::{Run, ringmaster_run},
+    ringd::{NODES, target_of},
+};
+use test_support::cluster::Cluster;
+
+const SMALL_KEYS: usize = 400;
+const SMALL_TURNS: usize = 31;
+const LARGE_TURNS: usize = 3;
+/// The previous release takes changes without such a pause for one deploy.
+const PAUSE: Duration = Duration::from_secs(3);
+
+struct Site {
+    cluster: Cluster,
+    console: PathBuf,
+    dir: PathBuf,
+}
+
+pub async fn run(keys: usize, programs: &[&Path], dir: &Path) -> anyhow::Result<()> {
+    let mut sites = Vec::new();
+    for ringd in programs {
+        let mut cluster = Cluster::empty();
+        cluster.set_program(ringd);
+        // the previous release needs it for a revert
+        cluster.set_env("RINGD_HISTORY_PREFIXES", "large/");
+        cluster.set_env("RINGD_HISTORY_BYTES", "1GiB");
+        cluster.form(NODES).await;
+        let (console, dir) = (ringd.with_file_name("ringmaster"), dir.to_owned());
+        sites.push(Site {
+            cluster,
+            console,
+            dir,
+        });
+    }
+    let mut small = vec![Vec::new(); sites.len()];
+    for version in 0..SMALL_TURNS {
+        for (site, times) in sites.iter().zip(&mut small) {
+            times.push(site.until_a_map_has(version).await?);
+        }
+    }
+    let mut syncs: Vec<Vec<Run>> = sites.iter().map(|_| Vec::new()).collect();
+    let mut reverts: Vec<Vec<Run>> = sites.iter().map(|_| Vec::new()).collect();
+    for site in &sites {
+        site.sync("large/", keys, 0).await?;
+    }
+    for version in 1..=LARGE_TURNS {
+        for (at, site) in sites.iter().enumerate() {
+            sleep(PAUSE).await;
+            syncs[at].push(site.sync("large/", keys, version).await?);
+            sleep(PAUSE).await;
+            let revert = site
+                .console(&["revert", "--prefix=large/", "--yes"])
+                .await?;
+            ensure!(
+                revert.answer["applied"]["restored"] == keys,
+                "{}",
+                revert.answer["applied"]
+            );
+            reverts[at].push(revert);
+        }
+    }
+    for (at, program) in programs.iter().enumerate() {
+        println!("{}", program.display());
+        let ms = 1000.0 * median(small[at].iter().copied());
+        println!("  sync of {SMALL_KEYS} keys, until a live map has them: {ms:.0} ms");
+        for (what, runs) in [("sync", &syncs[at]), ("revert", &reverts[at])] {
+            let seconds = median(runs.iter().map(|run| run.seconds));
+            let memory = median(runs.iter().map(|run| run.resident_mb));
+            println!("  {what} of {keys} keys: {seconds:.2} s, and {memory:.0} MiB in the console");
+        }
+    }
+    Ok(())
+}
+
+impl Site {
+    async fn console(&self, arguments: &[&str]) -> anyhow::Result<Run> {
+        ringmaster_run(&self.console, &target_of(&self.cluster), arguments).await
+    }
+
+    /// Writes a file of 100 bytes for each key, and returns the arguments that deploy them.
+    fn files(&self, prefix: &str, keys: usize, version: usize) -> anyhow::Result<[String; 5]> {
+        let source = self.dir.join(prefix);
+        fs::create_dir_all(&source)?;
+        for key in 0..keys {
+            fs::write(
+                source.join(key.to_string()),
+                format!("{:x<100}", format!("{version} ")),
+            )?;
+        }
+        let (source, undo) = (source.display(), self.dir.display());
+        let line = [
+            format!("--prefix={prefix}"),
+            format!("--from-dir={source}"),
+            format!("--undo-dir={undo}"),
+        ];
+        let [prefix, source, undo] = line;
+        Ok(["sync".to_owned(), "--yes".to_owned(), prefix, source, undo])
+    }
+
+    async fn sync(&self, prefix: &str, keys: usize, version: usize) -> anyhow::Result<Run> {
+        let arguments = self.files(prefix, keys, version)?;
+        self.console(&arguments.each_ref().map(String::as_str))
+            .await
+    }
+
+    /// In seconds, from the start of the console.
+    async fn until_a_map_has(&self, version: usize) -> anyhow::Result<f64> {
+        let client = Client::new(&target_of(&self.cluster).addresses[1..])?;
+        let mut map = client.live_map::<String>("small/").await?;
+        let (arguments, start) = (
+            self.files("small/", SMALL_KEYS, version)?,
+            format!("{version} "),
+        );
+        let (arguments, began) = (arguments.each_ref().map(String::as_str), Instant::now());
+        let has_all = async {
+            while map
+                .changed()
+                .await?
+                .iter()
+                .filter(|(_, value)| value.starts_with(&start))
+                .count()
+                < SMALL_KEYS
+            {}
+            anyhow::Ok(began.elapsed().as_secs_f64())
+        };
+        Ok(tokio::try_join!(has_all, self.console(&arguments))?.0)
+    }
+}
+
+fn median(figures: impl Iterator<Item = f64>) -> f64 {
+    let mut figures: Vec<f64> = figures.collect();
+    figures.sort_by(f64::total_cmp);
+    figures[figures.len() / 2]
+}
