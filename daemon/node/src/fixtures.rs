@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ringd_base::identity::IdentityStore;
 
+pub use crate::start::change_sets;
 use crate::{
     Node, access::Access, config::Config, lifecycle::state::State, membership::LocalMember,
 };

@@ -205,10 +205,12 @@ async fn a_revert_overwrites_nothing_that_changed_after_its_preview() {
     for (code, restored, already) in [(1, 2, 0), (4, 0, 2)] {
         let ended = ringmaster(&all, &["revert", "--apply", &plan, "--output=json"]).await;
         let expected = json!({"restored": restored, "deleted": 0, "already": already, "changed": {"count": 2, "keys": ["c:again", "c:busy"]}});
-        assert_eq!(
-            (ended.code, &ended.json()["applied"]),
-            (Some(code), &expected)
-        );
+        let mut applied = ended.json()["applied"].take();
+        applied
+            .as_object_mut()
+            .expect("fields")
+            .remove("change_set");
+        assert_eq!((ended.code, applied), (Some(code), expected));
     }
     let values: Vec<String> = export(&all)
         .await

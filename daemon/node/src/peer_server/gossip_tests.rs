@@ -98,7 +98,11 @@ impl TestNode {
         .expect("starts");
         let coordinator = self.lab.node("a").coordinator.clone();
         node.enter(Stage::Running(Arc::new(Running {
-            change_sets: crate::start::change_sets(&node, &coordinator, &test_base::ids::cluster()),
+            change_sets: crate::fixtures::change_sets(
+                &node,
+                &coordinator,
+                &test_base::ids::cluster(),
+            ),
             opened: Opened {
                 store: self.server.replica.store.clone(),
                 peers: self.peers.clone(),

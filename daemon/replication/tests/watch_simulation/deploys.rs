@@ -53,6 +53,8 @@ fn the_keys_of_a_change_set_are_held_until_its_end() {
 fn a_reading_from_before_a_result_does_not_let_it_pass() {
     needs("gate-read-after", || {
         let mut world = World::deploying();
+        world.write_key("q", true, ALL);
+        world.settle();
         world.begin_deploy("p/", &["p/1", "p/2"]);
         world.run(MOMENT, |m| !is_reading(m));
         world.finished(None)

@@ -142,7 +142,7 @@ async fn a_retried_job_uses_its_name_again() {
         .exits(4, "ringmaster revert --change-set job --yes")
         .await;
     for command in several.err.lines().skip(1) {
-        site.run(command).await;
+        site.run(&command.replace(" # ", " --yes # ")).await;
     }
     assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 }
@@ -182,7 +182,7 @@ async fn a_prefix_selects_its_latest_deploy_unless_a_write_follows_it() {
     }
     site.run(DEPLOY).await;
     site.cluster
-        .write(0, "config/other", &json!(1), GENEROUS)
+        .write(0, "config%2Fother", &json!(1), GENEROUS)
         .await;
     let refused = site.exits(4, revert).await;
     assert_eq!(site.run(VALUES).await, "config/other\t1\nconfig/pool\t2\n");

@@ -42,7 +42,7 @@ impl Site {
         eventually("the first key", GENEROUS, async || {
             same(
                 "its value",
-                &self.cluster.api(0).value("config/0").await?,
+                &self.cluster.api(0).value("config%2F0").await?,
                 &Some(json!(2)),
             )
         })

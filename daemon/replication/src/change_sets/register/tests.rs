@@ -72,17 +72,12 @@ fn a_flood_stays_small_and_within_the_permission_of_its_token() {
             deploy(&mut register, &format!("config/{n}/"));
             let aborted = claim(&register, "aborted", &format!("config/x{n}/"));
             register.abort(&aborted, 0);
-            let stalled = claim(&register, &format!("stalled{n}"), &format!("config/s{n}/"));
-            if n > 1500 {
-                commit(&mut register, &stalled);
-                if register.applying().count() > 120
-                    || register.applying_with_id(&stalled.id).is_none()
-                {
-                    assert_eq!(register.standing(&stalled), Standing::Open);
-                    break;
-                }
-            }
         }
+        let stall = |n: usize| {
+            let stalled = claim(&register, &format!("stalled{n}"), &format!("config/s{n}/"));
+            commit(&mut register, &stalled)
+        };
+        assert!((0..120).map(stall).any(|is| is == Standing::Open));
         assert_eq!(register.commits_after(0, "services/").count(), 0);
         assert_eq!(commit(&mut register, &bystander), Standing::Applying);
         serde_json::to_vec(&register).expect("JSON").len()
