@@ -10,6 +10,7 @@ mod data;
 mod deploy;
 mod dry_run;
 mod empty;
+mod examples;
 mod groups;
 mod guesses;
 mod history;
@@ -49,6 +50,7 @@ pub use data::{
 };
 pub use deploy::{DeployArgs, MachinesArgs, SSH_VARIABLE};
 pub use dry_run::NO_PLAN;
+pub use examples::with_examples;
 pub use history::{HistoryArgs, RevertArgs};
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use limit::{LimitVerb, seconds as limit_seconds};
@@ -195,7 +197,8 @@ fn matches_of(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match parsed.as_ref().map_err(clap::Error::kind) {
         // only now, because grouping takes time
         Err(ErrorKind::DisplayHelp) => {
-            groups::with_groups(Cli::command()).try_get_matches_from(words)
+            let root = with_examples(Cli::command(), clap::Command::before_help);
+            groups::with_groups(root).try_get_matches_from(words)
         }
         Ok(_) => parsed,
         Err(_) => match guesses::translated(words) {

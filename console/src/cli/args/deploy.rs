@@ -15,9 +15,6 @@ pub const SSH_VARIABLE: &str = "RINGMASTER_SSH";
 /// nothing, but prints the commands for that. It exits with 1 if a machine was missed or a running node does not report
 /// the tokens, and with 4 if another copy of the directory has updated the machines.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = "Examples:\n  \
-    ringmaster deploy\n  \
-    ringmaster deploy --dir prod --ssh 'ssh -l admin -J gate.example.net'")]
 pub struct DeployArgs {
     #[command(flatten)]
     pub machines: MachinesArgs,

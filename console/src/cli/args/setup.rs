@@ -18,11 +18,6 @@ use super::{
 /// machine, or remove one. It contacts no machine: `deploy` brings the files there, or you copy them. The settings in
 /// DIR/settings.toml apply to all nodes.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = "Examples:\n  \
-    ringmaster init node-1=10.0.0.1 node-2=10.0.0.2 node-3=10.0.0.3\n  \
-    ringmaster init node-4=db4.example.net:9000,ring.example.net@zone-a\n  \
-    ringmaster init node-2=10.0.0.5\n  \
-    ringmaster init --remove node-4")]
 pub struct InitArgs {
     /// A node: `NAME=HOST[:PORT][,ALIAS...][@ZONE]`. The other nodes reach it at HOST, and clients also at each ALIAS.
     /// A node that exists keeps what is left out; a comma without an alias removes its aliases. The default port is 8081

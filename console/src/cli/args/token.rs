@@ -17,7 +17,6 @@ pub enum TokenVerb {
     /// The token is printed only once. Without permissions it can read the status, members, ring, events, log and
     /// metrics. With --file, only that file gets its hash and its permissions; otherwise a file that receives the token
     /// is made private.
-    #[command(after_help = "Example:\n  ringmaster token create shop --write shop: > shop.token")]
     Create(TokenArgs),
     /// List the tokens of the members, with their permissions and last use; exit 1 if a member does not report
     #[command(visible_alias = "ls")]

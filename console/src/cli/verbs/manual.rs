@@ -7,7 +7,7 @@ use clap_complete::Shell;
 
 use crate::{
     cli::{
-        args::{Cli, completion},
+        args::{Cli, completion, with_examples},
         error::CliError,
     },
     exit::{self},
@@ -38,7 +38,9 @@ fn print_one() -> io::Result<()> {
 
 fn write_all(dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
-    clap_mangen::generate_to(Cli::command(), dir)
+    // a manual page has no place for text before the help
+    let root = with_examples(Cli::command(), clap::Command::after_help);
+    clap_mangen::generate_to(root, dir)
 }
 
 #[cfg(test)]
