@@ -37,12 +37,12 @@ fn each_entry_is_a_test() {
 
 #[test]
 fn no_test_of_a_guarantee_is_deferred() {
-    let (page, mut named) = (read("docs/guarantees.md"), deferred());
+    let (page, mut named) = (read("tests/guarantees.md"), deferred());
     named.retain(|test| {
         let name = test.rsplit("::").next().expect("a name");
         page.contains(&format!("[`{name}`]"))
     });
-    assert!(named.is_empty(), "docs/guarantees.md names {named:#?}");
+    assert!(named.is_empty(), "tests/guarantees.md names {named:#?}");
 }
 
 #[test]
