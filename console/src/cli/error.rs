@@ -24,6 +24,8 @@ pub enum CliError {
     Order(ClientError),
     /// The verb has chosen the exit code and the message.
     Stopped(Exit, String),
+    /// A refusal, with the commands among which the operator can choose.
+    Choose(String, Vec<String>),
     Other(anyhow::Error),
 }
 
@@ -100,6 +102,13 @@ impl CliError {
             Self::Stopped(exit, why) => {
                 report!("{why}");
                 exit
+            }
+            Self::Choose(why, commands) => {
+                report!("refused: {why}");
+                for command in commands {
+                    output::to_stderr(format_args!("  {command}"));
+                }
+                exit::REFUSED
             }
             Self::Other(error) => {
                 report!("{error:#}");

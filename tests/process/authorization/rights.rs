@@ -96,7 +96,8 @@ async fn every_route_requires_the_right_that_it_documents() {
             // of several keys in one request, each counts
             let by_key = ["/api/v1/data", "/api/v1/records", "/api/v1/versions"]
                 .contains(&path.as_str())
-                || path.starts_with("/api/v1/batch");
+                || path.starts_with("/api/v1/batch")
+                || path.starts_with("/api/v1/change-sets");
             if !by_key || token.is_none() {
                 assert_eq!(
                     status,

@@ -41,6 +41,9 @@ async fn sixteen_oversized_requests_at_once_are_refused_on_every_route() {
                 Some("put") => batches("entries", r#"{"key":"","value":0}"#).to_vec(),
                 Some("renew") => batches("entries", r#"{"key":"","ttl":1}"#).to_vec(),
                 Some(_) => batches("entries", r#"{"key":""}"#).to_vec(),
+                None if path.ends_with("{part}") => {
+                    batches("entries", r#"{"key":"","context":""}"#).to_vec()
+                }
                 // the node reads this much before it refuses, so that no reset hides the response
                 None => vec![format!(r#"{{"value":"{}"}}"#, "x".repeat(2 << 20))],
             };
@@ -50,7 +53,10 @@ async fn sixteen_oversized_requests_at_once_are_refused_on_every_route() {
             } else {
                 ""
             };
-            let (method, path) = (method.to_uppercase(), path.replace("{key}", "k"));
+            let (method, path) = (
+                method.to_uppercase(),
+                path.replace("{key}", "k").replace("{part}", "0"),
+            );
             for (n, body) in bodies.iter().enumerate() {
                 let send = |_| raw::request(port, &method, &path, headers, body.as_bytes());
                 for reply in join_all((0..AT_ONCE).map(send)).await {

@@ -139,7 +139,7 @@ pub fn counts_text(set: &ChangeSet) -> String {
     );
     match set.state {
         ChangeSetState::Applying => format!("{done} of {keys}"),
-        ChangeSetState::Incomplete => format!("at least {done} of {keys}"),
+        _ if counts.written() + counts.skipped < set.keys => format!("at least {done} of {keys}"),
         _ if texts.is_empty() => "no change".to_owned(),
         _ => texts.join(", "),
     }

@@ -4,8 +4,8 @@
 //!
 //! - Each write has the compared version as its condition, so it takes effect at most once.
 //! - The end waits until each key is written or has another version, so no write takes effect after it.
-//! - The timeout of a write begins before a reading of the register that shows the change set. So no write is late
-//!   enough to meet a key whose version tombstone GC has reset.
+//! - The timeout of a write begins before a reading that shows the change set without an end. So no write is late
+//!   enough to meet a key whose version tombstone GC has reset, or to follow an incomplete end, which waits that long.
 
 use std::{cell::RefCell, pin::pin, time::Duration};
 
@@ -212,16 +212,7 @@ impl ChangeSets {
                 return Ok(counts);
             }
             self.ensure_serving()?;
-            if self
-                .ledger()
-                .register()
-                .await?
-                .applying_with_id(id)
-                .is_none()
-                && !broken("set-still-applying")
-            {
-                return Err(Stop::NotNeeded);
-            }
+            self.ensure_applying(id).await?;
             lines = Vec::new();
             for (line, result) in self.write_all(open, began).await {
                 match result {
@@ -237,6 +228,21 @@ impl ChangeSets {
             must_read = true;
         }
         Err(ChangeSetError::Busy("the versions of some keys keep changing".to_owned()).into())
+    }
+
+    async fn ensure_applying(&self, id: &str) -> std::result::Result<(), Stop> {
+        let (register, record) =
+            tokio::try_join!(self.ledger().register(), self.ledger().record(id))?;
+        if broken("set-still-applying") {
+            Ok(())
+        } else if register.applying_with_id(id).is_none() {
+            Err(Stop::NotNeeded)
+        } else if record.is_some_and(|record| record.end.is_some()) {
+            // the next attempt removes it from the register
+            Err(ChangeSetError::Busy("it is ending".to_owned()).into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Reads the keys, and returns the lines that are left to write, each with its condition. It counts the others.
@@ -302,22 +308,15 @@ impl ChangeSets {
 
     /// Stores the result, or without one leaves the change set incomplete, unless it has a result already. Only then does
     /// the register change, so a change set that has left the register is never taken for an uncommitted one.
-    pub(super) async fn end(
-        &self,
-        number: u64,
-        commit: &Commit,
-        result: Option<Progress>,
-    ) -> Result<()> {
-        let end = End {
-            number: Some(number),
-            at: self.time_after_writes(),
-            manifest: commit.manifest.clone(),
-            is_complete: result.is_some(),
-        };
-        let (record, id) = (
-            self.store_end(&commit.id, end, result).await?,
+    async fn end(&self, number: u64, commit: &Commit, result: Option<Progress>) -> Result<()> {
+        let (end, id) = (
+            self.end_of(number, commit, result.is_some()),
             commit.id.clone(),
         );
+        let record = self.store_end(&id, end, result).await?;
+        if !record.as_ref().is_some_and(Record::is_complete) && !broken("set-abort-waits") {
+            sleep(self.ledger().timeout).await;
+        }
         let has_ended = self
             .ledger()
             .edit_register(move |register| register.end(&id));
@@ -332,7 +331,15 @@ impl ChangeSets {
         Ok(())
     }
 
-    /// A complete revert also marks its target, so that a retry of it changes nothing.
+    pub(super) fn end_of(&self, number: u64, commit: &Commit, is_complete: bool) -> End {
+        End {
+            number: Some(number),
+            at: self.time_after_writes(),
+            manifest: commit.manifest.clone(),
+            is_complete,
+        }
+    }
+
     pub(super) async fn store_end(
         &self,
         id: &str,
@@ -346,19 +353,32 @@ impl ChangeSets {
             }
         });
         let record = ending.await?;
-        let is_complete = |record: &&Record| record.end.as_ref().is_some_and(|end| end.is_complete);
-        if let Some(target) = record
-            .iter()
-            .find(is_complete)
-            .and_then(|r| r.reverts.as_ref())
-        {
-            let id = id.to_owned();
-            let mark = move |target: &mut Record| {
-                target.reverted_by.get_or_insert_with(|| id.clone());
-            };
-            self.ledger().edit_record(target, mark).await?;
-        }
+        self.mark_targets(record.clone().filter(Record::is_complete))
+            .await?;
         Ok(record)
+    }
+
+    /// A revert marks its target, so that a retry of it changes nothing. If that is a revert too, its own target is in
+    /// effect again, and so on.
+    async fn mark_targets(&self, mut next: Option<Record>) -> Result<()> {
+        while let Some(revert) = next
+            && let Some(target) = &revert.reverts
+        {
+            let (id, is_in_effect) = (revert.id().to_owned(), revert.reverted_by.is_none());
+            let mark = move |target: &mut Record| {
+                if is_in_effect {
+                    target.reverted_by.get_or_insert_with(|| id.clone());
+                } else {
+                    target.reverted_by.take_if(|by| *by == id);
+                }
+            };
+            next = self
+                .ledger()
+                .edit_record(target, mark)
+                .await?
+                .filter(Record::is_complete);
+        }
+        Ok(())
     }
 
     /// In Unix milliseconds, by the clock that stamps the writes of this node.
@@ -370,7 +390,7 @@ impl ChangeSets {
     /// Without its name and prefix, because every token may read events.
     pub(super) fn report_end(&self, record: &Record) {
         let (id, counts) = (record.id(), &record.progress.counts);
-        let is_complete = record.end.as_ref().is_some_and(|end| end.is_complete);
+        let is_complete = record.is_complete();
         let (severity, outcome) = if is_complete {
             (Severity::Info, "was applied")
         } else {

@@ -46,7 +46,7 @@ pub struct Progress {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
-    /// Its number in the register. An empty change set has none, because it excludes no other.
+    /// Its number in the register. An empty change set has none.
     pub number: Option<u64>,
     pub at: u64,
     pub manifest: Manifest,
@@ -64,6 +64,10 @@ impl Record {
 
     pub(crate) fn id(&self) -> &str {
         &self.claim.id
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.end.as_ref().is_some_and(|end| end.is_complete)
     }
 
     pub(crate) fn plan_expires_at(&self) -> u64 {

@@ -39,6 +39,8 @@ enum State {
     Ended,
     /// The change set with this ID may not commit.
     Aborted(String),
+    /// The change set with this ID has found nothing to change. Readers ignore it, but it closes the open ones.
+    Empty(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +99,11 @@ impl Register {
         number: u64,
         prefix: &'a str,
     ) -> impl Iterator<Item = &'a Entry> {
+        let rivals = self.rivals_after(number, prefix);
+        rivals.filter(|entry| !matches!(entry.state, State::Empty(_)))
+    }
+
+    fn rivals_after<'a>(&'a self, number: u64, prefix: &'a str) -> impl Iterator<Item = &'a Entry> {
         let later = &self.entries[self.entries.partition_point(|e| e.number <= number)..];
         later.iter().filter(move |entry| {
             !matches!(entry.state, State::Aborted(_)) && overlap(&entry.prefix, prefix)
@@ -120,7 +127,7 @@ impl Register {
 
     pub fn standing(&self, claim: &Claim) -> Standing {
         let aborts = |entry: &Entry| matches!(&entry.state, State::Aborted(id) if *id == claim.id);
-        let mut rivals = self.commits_after(claim.began_after, &claim.prefix);
+        let mut rivals = self.rivals_after(claim.began_after, &claim.prefix);
         if self.applying_with_id(&claim.id).is_some() {
             Standing::Applying
         } else if (rivals.next().is_some() && !broken("set-commit-checks"))
@@ -141,6 +148,18 @@ impl Register {
             self.append(claim, State::Applying(Commit { id, manifest }), now_ms);
         }
         self.standing(claim)
+    }
+
+    /// Returns whether it has committed. An older job that is still comparing would otherwise replace what it has found.
+    pub fn commit_empty(&mut self, claim: &Claim, now_ms: u64) -> bool {
+        let own = State::Empty(claim.id.clone());
+        if self.standing(claim) == Standing::Open {
+            self.entries.retain(|entry| {
+                !(matches!(entry.state, State::Empty(_)) && entry.prefix.starts_with(&claim.prefix))
+            });
+            self.append(claim, own.clone(), now_ms);
+        }
+        self.entries.iter().any(|entry| entry.state == own)
     }
 
     /// Makes sure that a change set does not commit later. Other change sets of its prefix still can.

@@ -166,7 +166,8 @@ impl ChangeSets {
             ChangeSetState::Uncommitted => {
                 self.0.cleanup_wanted.notify_one();
                 return Err(Refused(
-                    "an overlapping change set has committed first, or a revert has aborted this one; no key was changed"
+                    "an overlapping change set has committed first, or a revert has aborted this one; no key was changed. \
+                     `ringmaster history` shows which; run this again if its source is the newer one"
                         .to_owned(),
                 ));
             }
@@ -234,8 +235,17 @@ impl ChangeSets {
         Ok(manifest)
     }
 
-    /// An empty change set does not enter the register, so it refuses no other one and delays no reader.
+    /// It delays no reader. An empty revert does not even enter the register, so that it refuses no deploy.
     async fn end_empty(&self, record: &Record) -> Result<()> {
+        let (claim, now) = (
+            record.claim.clone(),
+            self.ledger().coordinator.time_to_show(),
+        );
+        let commit = move |register: &mut Register| register.commit_empty(&claim, now);
+        if !record.is_revert && !broken("set-empty") && !self.ledger().edit_register(commit).await?
+        {
+            return Ok(());
+        }
         let end = End {
             number: None,
             at: self.time_after_writes(),
@@ -268,6 +278,7 @@ impl ChangeSets {
     }
 
     /// Keeps a change set from committing. With `force`, it also ends one that is being applied, as incomplete.
+    /// That takes the timeout of a write, so the client repeats this until the state has changed.
     pub async fn abort(&self, record: &Record, force: bool) -> Result<ChangeSet> {
         let (ledger, claim) = (self.ledger(), record.claim.clone());
         if record.end.is_none() {
@@ -278,7 +289,11 @@ impl ChangeSets {
         }
         let mut register = ledger.register().await?;
         if let Some((entry, commit)) = register.applying_with_id(record.id()).filter(|_| force) {
-            self.end(entry.number, commit, None).await?;
+            self.store_end(record.id(), self.end_of(entry.number, commit, false), None)
+                .await?;
+            self.apply_here(record.id(), true);
+            let waiting = timeout(REPORT_AFTER, self.until_ended(record.id())).await;
+            waiting.unwrap_or(Ok(()))?;
             register = ledger.register().await?;
         }
         let record = ledger.record(record.id()).await?.ok_or(Unknown)?;

@@ -273,16 +273,35 @@ fn an_applier_that_was_paused_writes_nothing_after_the_end() {
         lab.cluster.hold(is_for_users_keys);
         lab.commit_and_die(&record, 1).await;
         until("a takeover", || lab.cluster.held() > 0).await;
-        let aborted = lab.sets[0].abort(&record, true).await.expect("aborted");
-        assert_eq!(aborted.state, ChangeSetState::Incomplete);
+        lab.sets[0].abort(&record, true).await.expect("aborted");
         lab.cluster.hold(|_, _| false);
-        until("the end of the appliers", || {
-            lab.sets
-                .iter()
-                .all(|sets| sets.0.appliers.lock().is_empty())
-        })
-        .await;
-        lab.value("k/1").await.is_none()
+        let written = async {
+            while lab.value("k/1").await.is_none() {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(LOOK, written).await.is_err()
+    });
+}
+
+#[test]
+fn no_change_set_begins_while_the_writes_of_an_aborted_one_may_arrive() {
+    needs("set-abort-waits", async |lab| {
+        let record = lab.plan(0, "k/", &["k/1"], 1).await.expect("planned");
+        lab.cluster.hold(is_for_users_keys);
+        lab.commit_and_die(&record, 1).await;
+        lab.sets[0].abort(&record, true).await.expect("aborted");
+        timeout(LOOK / 2, lab.begin(1, "k/")).await.is_err()
+    });
+}
+
+#[test]
+fn an_older_job_does_not_commit_after_an_empty_one_which_no_reader_notices() {
+    needs("set-empty", async |lab| {
+        let older = lab.plan(0, "k/", &["k/1"], 1).await.expect("planned");
+        lab.deploy(1, "k/", &[], 0).await.expect("applied");
+        let register = lab.sets[0].ledger().register().await.expect("read");
+        register.commits_after(0, "k/").count() == 0 && lab.sets[0].commit(older, 1).await.is_err()
     });
 }
 
@@ -423,7 +442,7 @@ async fn a_repeated_upload_keeps_the_old_values_and_a_missing_part_changes_nothi
 
 #[tokio::test]
 async fn a_change_set_whose_plan_is_lost_ends_incomplete() {
-    let lab = Lab::start(PATIENCE);
+    let lab = Lab::start(2 * LOOK);
     let record = lab.plan(0, "k/", &["k/1"], 1).await.expect("planned");
     let (ledger, claim) = (lab.sets[0].ledger(), record.claim.clone());
     let mut manifest = Manifest::default();

@@ -142,8 +142,60 @@ async fn a_retried_job_uses_its_name_again() {
         .exits(4, "ringmaster revert --change-set job --yes")
         .await;
     for command in several.err.lines().skip(1) {
-        site.run(&command.replace(" # ", " --yes # ")).await;
+        site.run(command).await;
     }
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
+}
+
+#[tokio::test]
+async fn deploys_of_the_same_keys_are_undone_in_reverse_order_and_can_return() {
+    let site = Site::start(1).await;
+    site.deploy("first", 1).await;
+    site.write("config/password", "1");
+    site.deploy("second", 2).await;
+    site.deploy("third", 3).await;
+    let (deployed, revert) = (
+        site.run(VALUES).await,
+        "ringmaster revert --change-set second --yes",
+    );
+    let refused = site.exits(4, revert).await;
+    assert_eq!(site.run(VALUES).await, deployed);
+    for command in refused.err.lines().filter(|line| line.starts_with("  ")) {
+        site.run(command).await;
+    }
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
+
+    let undo = site.change_sets().await[0]["id"].take();
+    site.run(&format!("ringmaster revert --change-set {undo} --yes"))
+        .await;
+    assert_eq!(
+        site.run(VALUES).await,
+        "config/password\t1\nconfig/pool\t2\n"
+    );
+    site.run(revert).await;
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
+}
+
+#[tokio::test]
+async fn the_rollback_of_one_project_spares_the_deploy_of_another() {
+    let site = Site::start(1).await;
+    site.deploy("41", 1).await;
+    site.deploy("42", 2).await;
+    site.run("ringmaster put other/pool 2").await;
+    site.run("ringmaster sync --prefix other/ --from-dir config --yes --change-set 42")
+        .await;
+    for (code, selection) in [
+        (4, "--change-set 42"),
+        (4, "--change-set 42 --abort"),
+        (4, "--prefix conf"),
+        (0, "--change-set 42 --prefix other/"),
+    ] {
+        site.exits(code, &format!("ringmaster revert {selection} --yes"))
+            .await;
+        assert_eq!(site.run(VALUES).await, "config/pool\t2\n", "{selection}");
+    }
+    site.run("ringmaster revert --change-set 42 --prefix config/ --yes")
+        .await;
     assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 }
 

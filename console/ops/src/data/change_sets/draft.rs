@@ -148,7 +148,7 @@ impl Draft {
             if set.state != ChangeSetState::Applying {
                 self.known = Known::Reported;
                 ensure!(
-                    set.state != ChangeSetState::Incomplete,
+                    set.state != ChangeSetState::Incomplete && done >= set.keys,
                     "{} has ended incomplete, after at least {}: it was aborted, or its plan was lost",
                     title(&set),
                     format::plural(done as usize, "key")

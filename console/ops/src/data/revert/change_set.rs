@@ -1,14 +1,19 @@
 //! Undoes one change set by its plan: each key that still has the new value gets the old one again.
+//!
+//! If a later deploy may have changed one of those keys, the result would be a state that no deploy had, so it is refused.
 
-use std::pin::pin;
+use std::{fmt, pin::pin};
 
 use anyhow::bail;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::history::Skip;
-use ringmaster_shared::api::change_sets::{BeginRequest, ChangeSet, PlanEntry, PlannedWrite};
+use ringmaster_shared::api::{
+    change_sets::{BeginRequest, ChangeSet, PlanEntry, PlannedWrite},
+    data::LIST_PAGE_MAX,
+};
 
-use super::{Applied, Preview};
+use super::{Applied, Preview, choice};
 use crate::data::{
     archive::Value,
     bulk::{AT_ONCE, Cluster, Found, Observer},
@@ -39,6 +44,25 @@ fn verdict(old: Option<&Value>, new: Option<&Value>, found: &[Value], now: Times
     }
 }
 
+/// The error of an undo that these later deploys prevent, the latest first.
+#[derive(Debug)]
+pub struct Overtaken {
+    pub key: String,
+    pub later: Vec<ChangeSet>,
+}
+
+impl fmt::Display for Overtaken {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(
+            f,
+            "{:?} has changed again, and a later deploy of its prefix is in effect",
+            self.key
+        )
+    }
+}
+
+impl std::error::Error for Overtaken {}
+
 pub struct Undo<'a> {
     pub cluster: &'a Cluster,
     pub set: &'a ChangeSet,
@@ -53,7 +77,7 @@ impl Undo<'_> {
         let (mut preview, mut keys) = (Preview::default(), 0);
         let mut progress = self.observer.counting("compared", self.set.keys);
         {
-            let mut parts = pin!(self.compare(&mut preview));
+            let mut parts = pin!(self.compare(&mut preview).await?);
             while parts.try_next().await?.is_some() {
                 keys += self.set.keys / u64::from(self.set.parts);
                 progress(keys);
@@ -72,6 +96,7 @@ impl Undo<'_> {
         let mut preview = Preview::default();
         let writes = self
             .compare(&mut preview)
+            .await?
             .map_ok(|writes| stream::iter(writes).map(Ok));
         draft.upload(writes.try_flatten()).await?;
         let mut applied = Applied {
@@ -83,10 +108,17 @@ impl Undo<'_> {
     }
 
     /// The writes that undo each part of the plan.
-    fn compare(
+    async fn compare(
         &self,
         preview: &mut Preview,
-    ) -> impl Stream<Item = anyhow::Result<Vec<PlannedWrite>>> {
+    ) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<PlannedWrite>>>> {
+        let all = change_sets::list(
+            self.cluster.patient(),
+            &self.set.prefix,
+            None,
+            LIST_PAGE_MAX,
+        );
+        let later = choice::later(all.await?.change_sets, &self.set.id);
         let parts = change_sets::plan(self.cluster.patient(), self.set);
         let parts = parts.map_err(change_sets::refusal);
         let reads = parts.map_ok(|entries| async {
@@ -94,16 +126,17 @@ impl Undo<'_> {
             let found = self.cluster.get(&keys).await?;
             anyhow::Ok(entries.into_iter().zip(found))
         });
-        reads.try_buffered(AT_ONCE).map(move |part| {
-            let writes = part?.map(|(entry, found)| self.undo(entry, found, preview));
+        Ok(reads.try_buffered(AT_ONCE).map(move |part| {
+            let writes = part?.map(|(entry, found)| self.undo(entry, found, &later, preview));
             writes.filter_map(Result::transpose).collect()
-        })
+        }))
     }
 
     fn undo(
         &self,
         entry: PlanEntry,
         found: Found,
+        later: &[ChangeSet],
         preview: &mut Preview,
     ) -> anyhow::Result<Option<PlannedWrite>> {
         let PlanEntry { key, old, new } = entry;
@@ -121,6 +154,11 @@ impl Undo<'_> {
                 return Ok(None);
             }
             Verdict::ChangedLater => {
+                let later = later.iter().filter(|set| key.starts_with(&set.prefix));
+                let later: Vec<ChangeSet> = later.cloned().collect();
+                if !later.is_empty() {
+                    bail!(Overtaken { key, later });
+                }
                 preview
                     .skipped
                     .entry(Skip::ChangedLater)

@@ -1,5 +1,7 @@
 //! Which recorded change set a revert undoes. Pure. All lists have the latest first.
 
+use std::collections::BTreeSet;
+
 use ringmaster_shared::api::{change_sets::ChangeSet, top::ClientId};
 
 use crate::data::change_sets::is_in_effect;
@@ -12,8 +14,10 @@ pub enum Choice {
     Unknown,
     /// The cluster has not kept its plan.
     NoPlan(ChangeSet),
-    /// It also changes keys outside the prefix that the operator has named.
-    Wider(ChangeSet),
+    /// Its prefix is not the one that the operator has named.
+    OtherPrefix(ChangeSet),
+    /// The name belongs to change sets of these prefixes, which may be those of different projects.
+    Prefixes(Vec<String>),
     /// All of them are in effect.
     Several(Vec<ChangeSet>),
 }
@@ -23,38 +27,54 @@ pub fn is_named(client: &ClientId, name: &str) -> bool {
     client.token == name || client.agent == name || client.address == name
 }
 
-fn of(set: &ChangeSet, prefix: &str) -> Choice {
+fn of(set: &ChangeSet, has_prefix: bool) -> Choice {
     let choice = match set {
         _ if !is_in_effect(set) => Choice::Nothing,
-        _ if !set.prefix.starts_with(prefix) => Choice::Wider,
+        _ if !has_prefix => Choice::OtherPrefix,
         _ if !set.has_plan => Choice::NoPlan,
         _ => Choice::Undo,
     };
     choice(set.clone())
 }
 
-/// Among the change sets of one name. Each attempt of a retried job has that name, but usually only one has changed keys.
+/// The refusal of a name that change sets of several prefixes have.
+pub fn several_prefixes(sets: &[ChangeSet]) -> Option<Choice> {
+    let prefixes: BTreeSet<&String> = sets.iter().map(|set| &set.prefix).collect();
+    (prefixes.len() > 1).then(|| Choice::Prefixes(prefixes.into_iter().cloned().collect()))
+}
+
+/// Among the change sets of one name and prefix. Each attempt of a retried job has that name, but usually only one has
+/// changed keys.
 pub fn named(sets: &[ChangeSet], prefix: &str) -> Choice {
     let in_effect: Vec<&ChangeSet> = sets.iter().filter(|set| is_in_effect(set)).collect();
     let reverted = sets.iter().find(|set| set.reverted_by.is_some());
+    let choose = |set: &ChangeSet| of(set, set.prefix.starts_with(prefix));
     match in_effect[..] {
-        [] => reverted
-            .or(sets.first())
-            .map_or(Choice::Unknown, |set| of(set, prefix)),
-        [only] => of(only, prefix),
+        [] => reverted.or(sets.first()).map_or(Choice::Unknown, choose),
+        [only] => choose(only),
         _ => Choice::Several(in_effect.into_iter().cloned().collect()),
     }
 }
 
-/// The position of the latest change set, also an empty or uncommitted one, so that a failed job never undoes the deploy
-/// before its own. Reverts do not count, so that a retry changes nothing.
-pub fn latest_position(sets: &[ChangeSet], client: Option<&str>) -> Option<usize> {
+/// The position of the latest change set, also an empty or uncommitted one of this prefix, so that a failed job never
+/// undoes the deploy before its own. Reverts do not count, so that a retry changes nothing.
+pub fn latest_position(sets: &[ChangeSet], prefix: &str, client: Option<&str>) -> Option<usize> {
     let is_wanted = |set: &ChangeSet| client.is_none_or(|name| is_named(&set.client, name));
-    sets.iter().position(|set| !set.is_revert && is_wanted(set))
+    let counts = |set: &ChangeSet| !set.is_revert && (set.prefix == prefix || is_in_effect(set));
+    sets.iter().position(|set| counts(set) && is_wanted(set))
 }
 
 pub fn latest(sets: &[ChangeSet], prefix: &str, client: Option<&str>) -> Choice {
-    latest_position(sets, client).map_or(Choice::Unknown, |at| of(&sets[at], prefix))
+    let latest = latest_position(sets, prefix, client).map(|at| &sets[at]);
+    latest.map_or(Choice::Unknown, |set| of(set, set.prefix == prefix))
+}
+
+/// The deploys in effect that follow the one with this ID. The undo of a change set is none.
+pub fn later(sets: Vec<ChangeSet>, id: &str) -> Vec<ChangeSet> {
+    let later = sets.into_iter().take_while(|set| set.id != id);
+    later
+        .filter(|set| is_in_effect(set) && set.reverts.is_none())
+        .collect()
 }
 
 #[cfg(test)]
@@ -64,7 +84,7 @@ mod tests {
     use super::*;
 
     /// A word for each change set: `a` applied, `e` empty, `u` uncommitted, `r` reverted, `i` incomplete, and `v` a revert.
-    /// Further letters: `p` without a plan, `w` of a wider prefix, `o` by another token.
+    /// Further letters: `p` without a plan, `w` of a wider prefix, `n` of a narrower one, `o` by another token.
     fn sets(words: &str) -> Vec<ChangeSet> {
         let set = |(at, word): (usize, &str)| {
             let state = match &word[..1] {
@@ -75,10 +95,10 @@ mod tests {
             };
             let set = json!({
                 "id": at.to_string(), "state": state, "began_at": "2027-01-31T14:07:31Z", "keys": 1, "parts": 1,
-                "prefix": if word.contains('w') { "" } else { "c/" },
+                "prefix": if word.contains('w') { "" } else if word.contains('n') { "c/web/" } else { "c/" },
                 "client": {"token": if word.contains('o') { "other" } else { "ci" }, "agent": "", "address": ""},
                 "has_plan": !word.contains('p'), "is_revert": word == "v", "reverted_by": (word == "r").then_some("x"),
-                "added": u8::from(!["e", "u", "i"].contains(&word)), "replaced": 0, "deleted": 0, "skipped": 0,
+                "added": u8::from(!["e", "en", "u", "i"].contains(&word)), "replaced": 0, "deleted": 0, "skipped": 0,
             });
             serde_json::from_value(set).expect("valid")
         };
@@ -91,7 +111,8 @@ mod tests {
             Choice::Nothing(set) => format!("nothing {}", set.id),
             Choice::Unknown => "unknown".to_owned(),
             Choice::NoPlan(set) => format!("no plan {}", set.id),
-            Choice::Wider(set) => format!("wider {}", set.id),
+            Choice::OtherPrefix(set) => format!("other {}", set.id),
+            Choice::Prefixes(prefixes) => prefixes.join(" "),
             Choice::Several(sets) => format!("several {}", sets.len()),
         }
     }
@@ -108,7 +129,7 @@ mod tests {
             ("e r", "nothing 1"),
             ("u", "nothing 0"),
             ("ap", "no plan 0"),
-            ("aw", "wider 0"),
+            ("aw", "other 0"),
             ("a e a", "several 2"),
         ] {
             assert_eq!(text(named(&sets(attempts), "c/")), chosen, "{attempts}");
@@ -125,7 +146,9 @@ mod tests {
             ("u a", None, "nothing 0"),
             ("v r a", None, "nothing 1"),
             ("ap a", None, "no plan 0"),
-            ("aw a", None, "wider 0"),
+            ("aw a", None, "other 0"),
+            ("an a", None, "other 0"),
+            ("en a", None, "undo 1"),
             ("ao a", None, "undo 0"),
             ("ao a", Some("ci"), "undo 1"),
             ("ao", Some("ci"), "unknown"),

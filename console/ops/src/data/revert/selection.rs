@@ -39,16 +39,27 @@ pub struct Selected {
 }
 
 impl Selector<'_> {
+    /// Of the change sets with the name, those of exactly this prefix exclude the others.
     pub async fn list(&self, client: &Client) -> Result<Vec<ChangeSet>> {
         let listed = change_sets::list(client, self.prefix, self.name, LIST_PAGE_MAX);
-        Ok(listed.await?.change_sets)
+        let mut sets = listed.await?.change_sets;
+        if self.name.is_some() && sets.iter().any(|set| set.prefix == self.prefix) {
+            sets.retain(|set| set.prefix == self.prefix);
+        }
+        Ok(sets)
     }
 
     /// With `aborts`, a change set that it means can no longer commit afterwards. So a job that was only paused does not
     /// take effect after its revert.
     pub async fn select(&self, client: &Client, aborts: bool) -> Result<Selected> {
         let mut sets = self.list(client).await?;
-        let latest = choice::latest_position(&sets, self.client);
+        if let Some(choice) = self.name.and_then(|_| choice::several_prefixes(&sets)) {
+            return Ok(Selected {
+                choice,
+                later: None,
+            });
+        }
+        let latest = choice::latest_position(&sets, self.prefix, self.client);
         for (at, set) in sets.iter_mut().enumerate() {
             let is_meant = self.name.is_some() || Some(at) == latest;
             if aborts && is_meant && set.state == ChangeSetState::Uncommitted {

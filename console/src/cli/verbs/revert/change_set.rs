@@ -5,12 +5,12 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     data::{
         bulk::{Cluster, Connected, cluster_time},
-        change_sets::{self, NO_PLAN, counts_text, title},
+        change_sets::{self, NO_PLAN, counts_text, label, title},
         history::{Change, authors_text, time_text},
         revert::{
             Applied, Preview,
-            change_set::Undo,
-            choice::Choice,
+            change_set::{Overtaken, Undo},
+            choice::{self, Choice},
             plan::{self, Summary},
             selection::{Selected, Selector},
         },
@@ -62,7 +62,10 @@ pub async fn preview(
     let mut preview = Preview::default();
     if is_in_effect {
         let undo = undo(client, &cluster, &set).await?;
-        preview = undo.preview().await.map_err(CliError::of_bulk)?;
+        preview = undo
+            .preview()
+            .await
+            .map_err(|error| of_undo(client, &set, error, times))?;
         output.lines(report::preview_lines(
             heading(&set, undo.now, times),
             &preview,
@@ -99,7 +102,10 @@ pub async fn apply(client: &Client, selector: Selector<'_>, output: Output) -> R
     let (mut preview, mut applied) = (Preview::default(), Applied::default());
     if is_in_effect {
         let undo = undo(client, &cluster, &set).await?;
-        (preview, applied) = undo.apply().await.map_err(CliError::of_bulk)?;
+        (preview, applied) = undo
+            .apply()
+            .await
+            .map_err(|error| of_undo(client, &set, error, times))?;
         output.lines(report::preview_lines(
             heading(&set, undo.now, times),
             &preview,
@@ -115,6 +121,27 @@ pub async fn apply(client: &Client, selector: Selector<'_>, output: Output) -> R
 
 fn refused(error: ringmaster_client::Error) -> CliError {
     CliError::of_bulk(change_sets::refusal(error))
+}
+
+fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeFormat) -> CliError {
+    let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
+        return CliError::of_bulk(error);
+    };
+    let all = overtaken.later.iter().chain([set]);
+    CliError::Choose(
+        format!("{overtaken}; deploy the state that you want, or undo these in this order:"),
+        all.map(|set| offer(client, set, times)).collect(),
+    )
+}
+
+fn offer(client: &Client, set: &ChangeSet, times: &TimeFormat) -> String {
+    format!(
+        "{}    # {} of {} at {}",
+        undo_command(client, set),
+        label(set, &[]),
+        key_line(&set.prefix),
+        time_text(set.began_at, times)
+    )
 }
 
 async fn undo<'a>(client: &Client, cluster: &'a Cluster, set: &'a ChangeSet) -> Result<Undo<'a>> {
@@ -147,49 +174,60 @@ fn chosen(
     if let Some(later) = &selected.later {
         return Err(ambiguity(client, &selected.choice, later, times));
     }
-    let offer = |set: &ChangeSet| format!("\n  {}", undo_command(client, set));
-    Err(CliError::refused(match selected.choice {
-        Choice::Undo(set) => return Ok((set, true)),
+    match selected.choice {
+        Choice::Undo(set) => Ok((set, true)),
         Choice::Nothing(set) => {
             let why = match (&set.reverted_by, set.state) {
                 (Some(revert), _) => format!("was reverted already, by change set {revert}"),
                 (None, ChangeSetState::Uncommitted) => "was not committed".to_owned(),
                 (None, _) => "has changed no key".to_owned(),
             };
-            report!("{} {why}, so there is nothing to undo", title(&set));
-            return Ok((set, false));
+            let at = time_text(set.began_at, times);
+            report!(
+                "{} from {at} {why}, so there is nothing to undo",
+                title(&set)
+            );
+            Ok((set, false))
         }
-        Choice::Unknown => unknown(selector),
-        Choice::NoPlan(set) => format!(
+        Choice::Unknown => Err(CliError::refused(unknown(selector))),
+        Choice::NoPlan(set) => Err(CliError::refused(format!(
             "the cluster does not have the old values of {}: {NO_PLAN}. The undo backup of its sync has them",
             title(&set)
-        ),
-        Choice::Wider(set) => format!(
-            "{} has the shorter prefix {:?}, and is undone only as a whole:{}",
-            title(&set),
-            set.prefix,
-            offer(&set)
-        ),
-        Choice::Several(sets) => {
-            let line = |set: &ChangeSet| {
-                format!(
-                    "{}    # {} {}",
-                    offer(set),
-                    time_text(set.began_at, times),
-                    key_line(&set.prefix)
-                )
-            };
+        ))),
+        Choice::OtherPrefix(set) => Err(CliError::Choose(
             format!(
-                "{} change sets with this name have changed keys; undo those that you mean, the latest first:{}",
-                sets.len(),
-                sets.iter().map(line).collect::<String>()
-            )
-        }
-    }))
+                "{} has the prefix {:?}, not {:?}; if you mean it, undo it as a whole:",
+                title(&set),
+                set.prefix,
+                selector.prefix
+            ),
+            vec![offer(client, &set, times)],
+        )),
+        Choice::Prefixes(prefixes) => Err(which_prefix(&prefixes)),
+        Choice::Several(sets) => Err(CliError::Choose(
+            format!(
+                "{} change sets with this name have changed keys; undo those that you mean, the latest first:",
+                sets.len()
+            ),
+            sets.iter().map(|set| offer(client, set, times)).collect(),
+        )),
+    }
+}
+
+fn which_prefix(prefixes: &[String]) -> CliError {
+    let flag = |prefix: &String| format!("--prefix {}", format::shell_word(prefix));
+    CliError::Choose(
+        "change sets of several prefixes have this name; add one of these:".to_owned(),
+        prefixes.iter().map(flag).collect(),
+    )
 }
 
 fn unknown(selector: Selector) -> String {
     match (selector.name, selector.client) {
+        (Some(name), _) if !selector.prefix.is_empty() => format!(
+            "no change set of the prefix {:?} has the name or ID {name:?}; `ringmaster history` lists them",
+            selector.prefix
+        ),
         (Some(name), _) => format!(
             "no change set that this token may read has the name or ID {name:?}; `ringmaster history` lists them"
         ),
@@ -208,20 +246,17 @@ fn ambiguity(client: &Client, choice: &Choice, later: &Change, times: &TimeForma
         authors_text(&later.version.clients),
         time_text(later.version.at, times),
     );
-    let mut why = format!(
-        "the latest change is in no change set: {by} has written {} at {at}. To undo that write:\n  {}\n\
-         To undo all changes since a time, add --before TIME.",
-        key_line(&later.key),
-        revert_command(client, later.undo_arguments(times), Some("--yes"))
+    let why = format!(
+        "the latest change is in no change set: {by} has written {} at {at}. \
+         Add --before TIME to undo all changes since a time, or choose:",
+        key_line(&later.key)
     );
-    if let Choice::Undo(set) | Choice::Wider(set) = choice {
-        why = format!(
-            "{why} To undo {}, which came before:\n  {}",
-            title(set),
-            undo_command(client, set)
-        );
+    let write = revert_command(client, later.undo_arguments(times), Some("--yes"));
+    let mut commands = vec![format!("{write}    # that write")];
+    if let Choice::Undo(set) | Choice::OtherPrefix(set) = choice {
+        commands.push(offer(client, set, times));
     }
-    CliError::refused(why)
+    CliError::Choose(why, commands)
 }
 
 /// Ends the change sets of this name that are being applied, and keeps its uncommitted ones from committing.
@@ -230,6 +265,9 @@ pub async fn abort(client: &Client, selector: Selector<'_>, args: &RevertArgs) -
     if sets.is_empty() {
         return Err(CliError::refused(unknown(selector)));
     }
+    if let Some(Choice::Prefixes(prefixes)) = choice::several_prefixes(&sets) {
+        return Err(which_prefix(&prefixes));
+    }
     sets.retain(|set| {
         matches!(
             set.state,
@@ -237,10 +275,14 @@ pub async fn abort(client: &Client, selector: Selector<'_>, args: &RevertArgs) -
         )
     });
     for set in sets.iter_mut().filter(|_| args.yes) {
-        let aborted = client
-            .write(|node| node.abort_change_set(&set.id, true))
-            .await;
-        *set = aborted.map_err(CliError::Order)?;
+        // a node ends it when the writes in flight have timed out, and each request waits for a part of that time
+        loop {
+            let aborted = client.write(|node| node.abort_change_set(&set.id, true));
+            *set = aborted.await.map_err(CliError::Order)?;
+            if set.state != ChangeSetState::Applying {
+                break;
+            }
+        }
     }
     let line = |set: &ChangeSet| {
         format!(

@@ -381,6 +381,10 @@ mod tests {
         assert_eq!(
             unrecorded,
             [
+                "/api/v1/change-sets",
+                "/api/v1/change-sets/{id}/abort",
+                "/api/v1/change-sets/{id}/commit",
+                "/api/v1/change-sets/{id}/parts/{part}",
                 "/api/v1/data/{key}/replicas",
                 "/api/v1/locks",
                 "/api/v1/versions"

@@ -37,8 +37,9 @@ use crate::api::{
 
 const BATCHES: &str = "/api/v1/batch/";
 /// Prefixes of the paths that wait. Without `/readyz`, a load balancer would take all nodes out.
-const HELD: [&str; 6] = [
+const HELD: [&str; 7] = [
     "/api/v1/data",
+    "/api/v1/change-sets",
     BATCHES,
     "/api/v1/records",
     "/api/v1/locks",
