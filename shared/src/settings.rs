@@ -154,7 +154,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BOOL",
         Some("false"),
-        "Run the commands of one Redis connection at the same time if their keys differ; they may then take effect in another order",
+        "Run the commands of one Redis connection concurrently if they use different keys; such commands may then take effect in a different order than the client sent them",
     )),
     setting(
         NODE,
@@ -236,7 +236,7 @@ pub static SETTINGS: &[Setting] = &[
         ColdStart,
         "NAME",
         None,
-        "For copied data directories: start them as a cluster of its own, beside the original. The same NAME on all copies, with the other copies as seeds",
+        "Start a copy of a data directory in a separate cluster that never contacts the original. Give all copies the same NAME, and list the other copies as seeds",
     ).own(),
     setting(
         CLUSTER,
@@ -244,7 +244,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "WAY",
         Some("auto"),
-        "auto: the members admit this node automatically; manual: it waits as a candidate for an operator's plan (join, or replace a dead node)",
+        "auto: the members admit this node automatically; manual: the node waits until an operator runs `ringmaster join` or `ringmaster replace`",
     ).own(),
     switch(setting(
         CLUSTER,
@@ -252,7 +252,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BOOL",
         Some("false"),
-        "Never found a cluster: with an empty data directory, wait until a seed belongs to one",
+        "Never create a new cluster: a node with an empty data directory waits until one of its seeds belongs to a cluster",
     )),
     switch(setting(
         CLUSTER,
@@ -260,7 +260,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BOOL",
         Some("false"),
-        "For tests and demos: without seeds, found a cluster at once, and serve it even if the ring of another cluster lists this node",
+        "For tests and demos: a node without seeds creates a new cluster immediately. It keeps serving even if members of its former cluster contact it",
     )),
     switch(setting(
         CLUSTER,
@@ -278,7 +278,7 @@ pub static SETTINGS: &[Setting] = &[
         Some("3"),
         "Replicas of each key; used only when this node founds a cluster",
     )
-    .remark("1 to 9; `ringmaster replicas` changes that of a running cluster"),
+    .remark("From 1 to 9. To change the replication factor of a running cluster, run `ringmaster replicas`"),
     setting(
         ACCESS,
         "tls_dir",
@@ -302,9 +302,9 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BOOL",
         None,
-        "With --tls-dir: refuse connections without TLS, and requests without a sufficient token; false only while both are introduced [default: true]",
+        "With --tls-dir: refuse connections without TLS, and requests without a sufficient token. Set it to false only while you introduce TLS and tokens in a running cluster [default: true]",
     ))
-    .remark("true needs --gossip-keyring-file with both verify settings on"),
+    .remark("If it is true, the node also needs --gossip-keyring-file, and both --gossip-verify-incoming and --gossip-verify-outgoing must be true"),
     setting(
         LOGS,
         "log_format",
@@ -379,7 +379,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "N",
         Some("10"),
-        "Percent of the time for background jobs while clients keep the node busy",
+        "Percentage of wall-clock time during which background jobs may run while clients keep the node busy",
     )
     .remark("`ringmaster jobs --share` changes it at run time"),
     setting(
@@ -397,7 +397,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BYTES",
         Some("268435456"),
-        "Request bodies in memory at once, and as much again for values on their way to clients; more get 429",
+        "Memory for request bodies. Values that are being sent to clients have a second budget of the same size. A request that would exceed either budget gets 429",
     ),
     setting(
         LIMITS,
@@ -405,7 +405,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("15s"),
-        "For the head of a request to arrive",
+        "Time limit for receiving the request line and headers",
     ),
     setting(
         LIMITS,
@@ -413,7 +413,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("30s"),
-        "For the whole body of a request to arrive",
+        "Time limit for receiving the whole body of a request",
     ),
     setting(
         LIMITS,
@@ -421,7 +421,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("5s"),
-        "For enough replicas to answer",
+        "How long the coordinator waits for enough replicas to respond",
     ),
     setting(
         LIMITS,
@@ -429,7 +429,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("10s"),
-        "For requests in flight to finish when the node stops",
+        "How long a stopping node waits for requests in flight to finish",
     ),
     setting(
         STORAGE,
@@ -471,7 +471,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BYTES",
         Some("268435456"),
-        "With less free disk space than this, writes are refused until a quarter more is free",
+        "The node refuses writes when less disk space than this is free, and accepts them again when 1.25 times this amount is free",
     )
     .remark("Keep it at four times --storage-segment-bytes or more"),
     setting(
@@ -480,7 +480,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("180m"),
-        "Older hints are dropped, and their partitions are compared instead",
+        "Maximum age of a hint. The node drops older hints, and anti-entropy repairs their partitions instead",
     ),
     setting(
         STORAGE,
@@ -499,14 +499,14 @@ pub static SETTINGS: &[Setting] = &[
         None,
         "Keep the earlier and deleted values of the keys with this prefix; may be repeated; * for all keys",
     ))
-    .remark("At most 16, of which none begins with another"),
+    .remark("At most 16 prefixes. They must not overlap, as config/ and config/web/ do"),
     setting(
         HISTORY,
         "history.bytes",
         AnyRestart,
         "BYTES",
         Some("67108864"),
-        "Disk space for the history of each prefix; the oldest changes make room",
+        "Disk space for the history of each prefix. The prefix's change sets have a second budget of the same size. When a budget is used up, the oldest entries are deleted",
     )
     .remark("1 MiB to 1 GiB"),
     setting(
@@ -515,7 +515,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "AGE",
         Some("30d"),
-        "Older changes are deleted from the history",
+        "Older changes and change sets are deleted from the history",
     )
     .remark("1h to 3650d"),
     setting(
@@ -524,7 +524,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("200ms"),
-        "Between rounds of gossip",
+        "Time between rounds of gossip",
     ),
     setting(
         GOSSIP,
@@ -540,7 +540,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("1s"),
-        "Between probes",
+        "Time between probes of the failure detector",
     ),
     setting(
         GOSSIP,
@@ -548,7 +548,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("500ms"),
-        "For the answer to a direct probe",
+        "How long the node waits for the response to a direct probe",
     ),
     setting(
         GOSSIP,
@@ -564,7 +564,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "N",
         Some("4"),
-        "A confirmed suspicion lasts this, times log10(members), times the probe interval",
+        "Sets how long a member stays suspected before it is marked dead, once others have confirmed the suspicion: N * log10(members) * probe interval",
     )
     .remark("The logarithm counts as at least 1"),
     setting(
@@ -573,16 +573,16 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "N",
         Some("6"),
-        "An unconfirmed suspicion lasts this many times longer",
+        "If no other member confirms a suspicion, its timeout is N times as long",
     )
-    .remark("The shorter time applies when fewer than --gossip-suspicion-mult minus 2 other members are alive to confirm it"),
+    .remark("A suspicion needs (--gossip-suspicion-mult - 2) confirmations, by default 2. If too few members are alive to give them, the shorter timeout applies from the start"),
     setting(
         GOSSIP,
         "gossip.awareness_max",
         AnyRestart,
         "N",
         Some("8"),
-        "A node that is slow itself waits up to this many times longer for others; 1: never",
+        "A node that notices that it is slow extends its probe timeouts by up to this factor; 1 turns that off",
     ),
     setting(
         GOSSIP,
@@ -590,7 +590,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "N",
         Some("4"),
-        "A rumor is sent this many times log10(members + 1)",
+        "Sets how often a node retransmits each rumor: N * log10(members + 1)",
     )
     .remark("The logarithm is rounded up"),
     setting(
@@ -599,7 +599,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("30s"),
-        "Between push/pull exchanges with one member",
+        "Time between push/pull exchanges with one member",
     )
     .remark("Beyond 32 members, each doubling of the cluster adds one interval"),
     setting(
@@ -608,7 +608,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "TIME",
         Some("5s"),
-        "Between attempts to reach dead members, seeds and remembered members",
+        "Time between attempts to reach dead members, seeds and remembered members",
     ),
     setting(
         GOSSIP,
