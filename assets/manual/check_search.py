@@ -15,6 +15,11 @@ SEARCHES = {
     "split brain": "operations/runbook.html",
     "fencing token": "using/locks.html",
     "clean restart": "operations/restart.html",
+    "disk full": "operations/runbook.html",
+    "revoke leaked token": "operations/access.html",
+    "write timeout retry": "using/clients.html",
+    "multi region": "operations/sizing.html",
+    "prometheus metrics alerts": "operations/monitoring.html",
 }
 
 
