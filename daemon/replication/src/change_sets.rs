@@ -24,6 +24,7 @@ mod tests;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use ringd_storage::Store;
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -96,6 +97,8 @@ impl ChangeSets {
         let context = sets.ledger().context();
         context.spawn_worker("change set takeover", sets.clone().take_over_stalled());
         context.spawn_worker("change set cleanup", sets.clone().keep_clean());
+        let store = context.replica.store.clone();
+        sets.spawn(async move { store.off_thread(Store::find_hidden_keys).await });
         sets
     }
 

@@ -6,6 +6,7 @@
 
 pub(super) mod counting;
 pub(super) mod filtering;
+mod hidden;
 mod records;
 mod size;
 mod sync_times;
@@ -84,6 +85,7 @@ pub(super) struct Core {
     pub log_bytes: AtomicU64,
     /// Keys with a value, by partition.
     keys_in: Vec<AtomicU64>,
+    hidden: Vec<hidden::HiddenKeys>,
     /// Records with a deadline, by partition.
     expiring_in: Vec<AtomicU64>,
     tombstones: AtomicU64,
@@ -151,6 +153,9 @@ impl Core {
             log_records: AtomicU64::new(0),
             log_bytes: AtomicU64::new(0),
             keys_in: (0..partition_count).map(|_| AtomicU64::new(0)).collect(),
+            hidden: (0..partition_count)
+                .map(|_| hidden::HiddenKeys::default())
+                .collect(),
             expiring_in: (0..partition_count).map(|_| AtomicU64::new(0)).collect(),
             tombstones: AtomicU64::new(0),
             tombstones_in: (0..partition_count).map(|_| AtomicU32::new(0)).collect(),
@@ -387,6 +392,7 @@ impl Core {
         // the old record, perhaps damaged, is replaced
         self.note_sound(key);
         self.tally(key.hash(), old, new);
+        self.note_if_hidden(key, new);
         let deadline = |brief: Option<Brief>| brief.and_then(Brief::deadline);
         self.deadlines.change(key, deadline(old), deadline(new));
     }
@@ -466,7 +472,7 @@ impl Core {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let size = self.size.get();
         StoreStats {
-            keys: self.keys_in().fold(0, u64::wrapping_add),
+            keys: self.visible_keys_in().fold(0, u64::wrapping_add),
             expiring_keys: self.expiring_in.iter().map(get).fold(0, u64::wrapping_add),
             tombstones: get(&self.tombstones),
             tombstones_forgotten: get(&self.forgotten),

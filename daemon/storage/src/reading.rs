@@ -23,9 +23,9 @@ fn size(record: &Record) -> usize {
 }
 
 impl Store {
-    /// The keys with a value in each partition. No lock.
+    /// The keys with a value in each partition, without hidden ones. No lock.
     pub fn keys_by_partition(&self) -> Vec<u64> {
-        self.inner.core.keys_in().collect()
+        self.inner.core.visible_keys_in().collect()
     }
 
     /// Upper bound of the tombstones in a partition. No lock.

@@ -376,8 +376,7 @@ fn try_open(
         }
         drop(fs::remove_file(unverified));
     }
-    let any = core.stats();
-    if end == 0 && any.keys + any.tombstones > 0 {
+    if end == 0 && (core.keys_in().any(|keys| keys > 0) || core.stats().tombstones > 0) {
         if !config.accepts_lost_end {
             return Err(OpenFailure::Log("the commit log is missing".to_owned()));
         }

@@ -182,8 +182,7 @@ async fn a_busy_demo_has_examples_and_a_load_that_outlives_a_kill_and_a_restart(
     third.signal(Signal::KILL).await;
     eventually("all examples and two locks are stored", LONG, async || {
         let figures: FiguresResponse = first.get("/api/v1/figures").await?;
-        // and the four hidden keys of the deploy's change set
-        holds(figures.keys == Some(1_006), format!("{:?}", figures.keys))
+        holds(figures.keys == Some(1_002), format!("{:?}", figures.keys))
     })
     .await;
     let limits = first

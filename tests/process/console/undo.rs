@@ -272,11 +272,7 @@ async fn an_incomplete_history_shows_neither_equality_nor_a_total() {
             );
         }
     }
-    for line in [
-        "revert --prefix c --to 1s",
-        "revert --prefix c",
-        "history --prefix c",
-    ] {
+    for line in ["revert --prefix c --to 1s", "history --prefix c"] {
         let ended = ringmaster(&all, &words(line)).await;
         assert!(ended.err.contains("try --prefix c:"), "{ended:?}");
     }

@@ -84,7 +84,7 @@ async fn next_caller(node: &LocalMember) -> Option<String> {
 
 /// The address of a member that misses this node, if one calls in time.
 pub(crate) async fn wait_for_call(node: &LocalMember) -> Option<String> {
-    let waits = "a call from an existing cluster, before it founds a new one".to_owned();
+    let waits = "a message from an existing cluster, before it founds a new one".to_owned();
     node.control
         .update(|facts| facts.wait_for(WaitingCause::Other, waits));
     let from = timeout(WAIT_FOR_CALL, next_caller(node)).await.ok()??;
@@ -99,7 +99,7 @@ fn is_alone(node: &LocalMember) -> bool {
 
 fn refuse_keys(node: &LocalMember, from: &str) {
     let why = format!(
-        "it has founded a second cluster, although it is a member of that of {from}. To keep the keys of both, run \
+        "it has founded a second cluster, although it belongs to the cluster of {from}. To keep the keys of both, run \
          `ringmaster -e {from},{} doctor`. To keep it apart, start it with --new-cluster",
         node.facts.address
     );

@@ -355,6 +355,22 @@ async fn no_interface_shows_a_hidden_key_and_a_purge_removes_the_old_values() {
 }
 
 #[tokio::test]
+async fn key_counts_omit_hidden_keys_also_after_a_restart() {
+    let mut site = Site::start(1).await;
+    site.deploy("first", 1).await;
+    site.deploy("second", 2).await;
+    for _ in 0..2 {
+        eventually("one key is counted", GENEROUS, async || {
+            let figures: Value = site.cluster.api(0).get("/api/v1/figures").await?;
+            same("the keys", &figures["keys"], &json!(1))
+        })
+        .await;
+        site.cluster.nodes[0].stop().await;
+        site.cluster.run(0, &[]).await;
+    }
+}
+
+#[tokio::test]
 async fn the_values_of_an_unnamed_deploy_are_not_kept_without_history() {
     let site = Site::start(1).await;
     site.write("config/pool", "1");
