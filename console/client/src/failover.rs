@@ -38,7 +38,18 @@ impl Client {
     where
         F: Future<Output = Result<T>>,
     {
-        let call = Call::queued(self, Kind::Read);
+        self.read_as(Kind::Read, request).await
+    }
+
+    pub(crate) async fn read_as<'a, T, F>(
+        &'a self,
+        kind: Kind,
+        request: impl Fn(Node<'a>) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let call = Call::queued(self, kind);
         let round = || self.read_once(&call, &request);
         call.run(Effect::Reads, round).await
     }

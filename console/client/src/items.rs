@@ -13,7 +13,7 @@ use futures_util::{
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use crate::{Client, Entry, Error, ErrorKind, Result, keys::found, value::Versions};
+use crate::{Client, Entry, Error, ErrorKind, Result, keys::found, queue::Kind, value::Versions};
 
 /// Keys in byte order, each with what a quorum read has found.
 type Page = Vec<(String, Versions)>;
@@ -45,7 +45,9 @@ impl Client {
         is_whole: bool,
     ) -> BoxStream<'static, Result<Page>> {
         let read = move |client: Self, prefix: String, cursor: Option<String>| async move {
-            let page = client.read(|node| node.values(&prefix, cursor.as_deref(), is_whole));
+            let page = client.read_as(Kind::Items, |node| {
+                node.values(&prefix, cursor.as_deref(), is_whole)
+            });
             (page.await, client, prefix, cursor)
         };
         let first = read(self.clone(), prefix.to_owned(), cursor).boxed();

@@ -24,6 +24,8 @@ const ENDLESS_LEASE: Duration = Duration::from_secs(u32::MAX as u64);
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
     Read,
+    /// A page with values may wait for a deploy, and must not keep other reads waiting.
+    Items,
     Write,
     Watch,
     Heartbeat,
@@ -33,7 +35,7 @@ pub enum Kind {
 /// Those of a client and its clones.
 #[derive(Debug)]
 pub struct Queues {
-    kinds: [Arc<Queue>; 5],
+    kinds: [Arc<Queue>; 6],
     keys: Turns,
     locks: Turns,
 }

@@ -7,6 +7,7 @@ import collections
 import enum
 import gc
 import logging
+import math
 import os
 import random
 import signal
@@ -175,29 +176,30 @@ class Synchronous(unittest.TestCase):
         for snapshot, entries in snapshots:
             self.assertEqual(snapshot, entries)
 
-    def test_a_map_becomes_a_dict_while_its_keys_are_deleted(self):
+    def test_a_map_becomes_a_dict_of_one_state_while_its_keys_change(self):
         ring, keys = self.ring, [f"{self.key}/a", f"{self.key}/b"]
         for key in keys:
             ring.put(key, 1)
         live = ring.live_map(f"{self.key}/")
 
-        class Emptied:
-            """The keys are deleted between the two steps of `dict`."""
+        class Changed:
+            """The keys change between the two steps of `dict`."""
 
             def keys(self):
                 listed = live.keys()
-                for key in keys:
-                    ring.delete(key)
-                eventually(lambda: not live)
+                ring.put(first := next(iter(listed)), 2)
+                ring.delete(keys[first == keys[0]])
+                # in another thread, because a newer state ends the lookups of this one
+                with ThreadPoolExecutor() as pool:
+                    pool.submit(eventually, lambda: list(live.values()) == [2]).result()
                 return listed
 
             def __getitem__(self, key):
                 return live[key]
 
-        copy = dict(Emptied())
-        self.assertEqual(copy, dict.fromkeys(keys, 1))
-        for key in copy:
-            self.assertRaises(KeyError, live.__getitem__, key)
+        with mock.patch("ringmaster_client._live_map._LOOKUP_PAUSE", math.inf):
+            self.assertEqual(dict(Changed()), dict.fromkeys(keys, 1))
+        self.assertEqual(list(dict(live).values()), [2])
 
     def test_an_update_may_wait_for_another_of_its_key(self):
         def change(value):

@@ -545,7 +545,7 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     console.wait_for("both deletes", LONG, |screen| {
         screen.matches("ringmaster-dashboard").count() == 2
     });
-    console.press(":revert --prefix c: --client ringmaster-dashboard --from 10m\r");
+    console.press(":revert --prefix c: --client ringmaster-dashboard --from 10m --incomplete\r");
     console.wait_for("the plan", LONG, |screen| {
         screen.contains("restore 2 keys") && screen.contains("apply it")
     });

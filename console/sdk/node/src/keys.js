@@ -123,7 +123,8 @@ function listPage(prefix, cursor, values = false) {
   const size = values ? `values=true&limit=${VALUES_PAGE}` : "limit=1000";
   const from = cursor ? `&cursor=${encodeURIComponent(cursor)}` : "";
   const path = `/api/v1/data?prefix=${encodePrefix(prefix)}&${size}${from}`;
-  return { kind: "read", method: "GET", path, expects: values ? "values" : "keys" };
+  // a page with values may wait for a deploy, and must not keep other reads waiting
+  return { kind: values ? "items" : "read", method: "GET", path, expects: values ? "values" : "keys" };
 }
 
 /**

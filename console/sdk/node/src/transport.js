@@ -16,7 +16,7 @@ const { parse } = require("./values.js");
 /** @import { Endpoint, Settings } from "./settings.js" */
 /**
  * @typedef {object} Request
- * @property {"read" | "write" | "renewal" | "watch" | "health"} kind
+ * @property {"read" | "items" | "write" | "renewal" | "watch" | "health"} kind each has its own queue
  * @property {string} method
  * @property {string} path
  * @property {Record<string, string>} [headers]

@@ -218,7 +218,7 @@ class AsyncClient:
         """Like `list`, with the entry of each key."""
         cursor = None
         while True:
-            items, cursor = await self._run("read", _keys.read_items, self._nodes, prefix, cursor)
+            items, cursor = await self._run("items", _keys.read_items, self._nodes, prefix, cursor)
             for item in items:
                 yield item
             if not cursor:

@@ -11,7 +11,7 @@ from . import _values
 from ._errors import RingError
 from ._failover import Backoff, Nodes
 from ._settings import Duration, seconds
-from ._transport import Request
+from ._transport import Kind, Request
 from ._values import Entry
 
 _KEY_BYTES = 1024
@@ -120,7 +120,8 @@ def read_entry(nodes: Nodes, request: Request) -> Entry | None:
 def list_page(prefix: str, cursor: str | None, limit: int = 1000, *, values: bool = False) -> Request:
     query = {"prefix": check_prefix(prefix), "limit": limit, "cursor": cursor, "values": values and "true"}
     given = urlencode({name: value for name, value in query.items() if value})
-    return Request("read", "GET", f"/api/v1/data?{given}", expects="values" if values else "keys")
+    kind: Kind = "items" if values else "read"
+    return Request(kind, "GET", f"/api/v1/data?{given}", expects="values" if values else "keys")
 
 
 def read_items(nodes: Nodes, prefix: str, cursor: str | None) -> tuple[Iterable[tuple[str, Entry]], str | None]:

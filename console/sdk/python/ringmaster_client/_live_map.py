@@ -19,6 +19,8 @@ from ._watch import follow
 _CATCH_UP = 1.0
 """How long the first reads in a forked process wait for a current state."""
 _NORMAL_AGE = 10.0
+_LOOKUP_PAUSE = 1.0
+"""After this pause, a lookup does not continue the run of lookups that follows `keys()`."""
 
 
 class _Follower:
@@ -36,12 +38,16 @@ class _Listing(threading.local):
     """The rest of the entries whose keys a thread has listed last. `dict(map)` looks them up next, in this order."""
 
     rest: Iterator[tuple[str, Any]] | None = None
+    used = 0.0
+
+    def begin(self, entries: dict[str, Any]) -> None:
+        self.rest, self.used = iter(entries.items()), monotonic()
 
     def take(self, key: str) -> Any:
-        """The listed value, if this lookup is the next one of such a run."""
+        """The listed value, if this lookup is the next one of such a run. So a copy never mixes two states."""
         if self.rest:
-            listed, value = next(self.rest, (None, GONE))
-            if listed is key:
+            (listed, value), last, self.used = next(self.rest, (None, GONE)), self.used, monotonic()
+            if listed is key and self.used - last < _LOOKUP_PAUSE:
                 return value
             self.rest = None
         return GONE
@@ -140,23 +146,28 @@ class LiveMap(Mapping[str, Any]):
         _, complete_at = self._current()
         return monotonic() - complete_at
 
+    def _entries(self) -> Entries:
+        # a thread that has seen this state must not get a listed value of an earlier one
+        self._listing.rest = None
+        return self._current()[0]
+
     def _whole(self) -> dict[str, Any]:
-        return self._current()[0].whole()
+        return self._entries().whole()
 
     def __getitem__(self, key: str) -> Any:
-        listed, value = self._listing.take(key), self._current()[0].get(key)
-        if value is GONE and listed is GONE:
+        value = self._listing.take(key)
+        if value is GONE and (value := self._entries().get(key)) is GONE:
             raise KeyError(key)
-        return listed if value is GONE else value
+        return value
 
     def __len__(self) -> int:
         return self._current()[0].size
 
     def __contains__(self, key: Any) -> bool:
-        return self._current()[0].get(key) is not GONE
+        return self._entries().get(key) is not GONE
 
     def get(self, key: str, default: Any = None) -> Any:
-        value = self._current()[0].get(key)
+        value = self._entries().get(key)
         return default if value is GONE else value
 
     def __iter__(self) -> Iterator[str]:
@@ -165,7 +176,7 @@ class LiveMap(Mapping[str, Any]):
     # the inherited views would look up each key in a later state
     def keys(self) -> KeysView[str]:
         entries = self._whole()
-        self._listing.rest = iter(entries.items())
+        self._listing.begin(entries)
         return entries.keys()
 
     def values(self) -> ValuesView[Any]:

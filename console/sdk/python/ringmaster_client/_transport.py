@@ -34,7 +34,8 @@ _SMALL_BODY = 8 << 10
 """That release closes the connection without reading the body. During a larger one, its refusal may be lost."""
 _BROKEN = (OSError, http.client.HTTPException)
 
-Kind = Literal["read", "write", "renewal", "watch"]
+Kind = Literal["read", "items", "write", "renewal", "watch"]
+"""Each has its own queue. A page of `items` may wait for a deploy, and must not keep other reads waiting."""
 
 
 @dataclass(slots=True)
