@@ -126,6 +126,9 @@ impl KeyCounts {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BeginRequest {
+    /// A random number, from which the ID is made. A repeated request with it begins no second change set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nonce: Option<u64>,
     /// All its keys begin with this.
     pub prefix: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]

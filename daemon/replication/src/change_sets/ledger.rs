@@ -231,10 +231,17 @@ impl Ledger {
         decode(self.read(&self.key(RECORDS, id)?).await?.as_ref())
     }
 
-    pub(super) async fn create_record(&self, record: &Record) -> Result<()> {
+    /// Returns `false` if a record has its ID.
+    pub(super) async fn create_record(&self, record: &Record) -> Result<bool> {
         let value = encode(record, Some(record.expires_at))?;
-        self.write(self.key(RECORDS, record.id())?, value, Condition::Always)
-            .await
+        self.create(self.key(RECORDS, record.id())?, value).await
+    }
+
+    async fn create(&self, key: Key, value: Value) -> Result<bool> {
+        match self.write(key, value, Condition::Absent).await {
+            Err(ChangeSetError::Replication(ReplicationError::Precondition { .. })) => Ok(false),
+            written => written.map(|()| true),
+        }
     }
 
     /// Returns the changed record, or `None` if it does not exist.
@@ -280,10 +287,7 @@ impl Ledger {
         let key = self.key(PARTS, format!("{}/{part}", record.id()))?;
         let bytes = postcard::to_stdvec(lines).map_err(damaged)?;
         let value = Value::Raw(bytes.into()).until(record.plan_expires_at());
-        match self.write(key, value, Condition::Absent).await {
-            Err(ChangeSetError::Replication(ReplicationError::Precondition { .. })) => Ok(false),
-            written => written.map(|()| true),
-        }
+        self.create(key, value).await
     }
 
     pub(super) async fn plan_keys(&self, id: &str) -> Result<Option<PlanKeys>> {

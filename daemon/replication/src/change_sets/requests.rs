@@ -103,7 +103,10 @@ impl ChangeSets {
                 || request.reverts.is_some()
                 || journals.covering(&request.prefix).is_some(),
             claim: Claim {
-                id: format!("{:012x}", rand::random::<u64>() >> 16),
+                id: format!(
+                    "{:012x}",
+                    request.nonce.unwrap_or_else(rand::random) % (1 << 48)
+                ),
                 prefix: request.prefix,
                 scope: beginning.scope,
                 began_after: register.number,
@@ -118,7 +121,15 @@ impl ChangeSets {
             progress: Progress::default(),
             end: None,
         };
-        ledger.create_record(&record).await?;
+        if !ledger.create_record(&record).await? {
+            let is_own = |first: &Record| {
+                (first.prefix(), first.token()) == (record.prefix(), record.token())
+            };
+            let first = ledger.record(record.id()).await?.filter(is_own);
+            let first =
+                first.ok_or_else(|| Refused("another change set has this nonce".to_owned()))?;
+            return Ok(first.shown(&register, false));
+        }
         self.0.cleanup_wanted.notify_one();
         Ok(record.shown(&register, false))
     }

@@ -7,7 +7,7 @@ use super::{
     register::{Register, Standing},
 };
 
-/// Of each prefix: the records whose plans stay, and the other records.
+/// Of each prefix and [`Role`]: the records whose plans stay, and the other records.
 const PLANS_MAX: usize = 1000;
 const BARE_RECORDS_MAX: usize = 200;
 /// The records of each token, which could otherwise use countless prefixes.
@@ -18,6 +18,24 @@ pub enum Keep {
     Nothing,
     Record,
     RecordAndPlan,
+}
+
+/// Each has its own limits, so that neither empty runs nor a rollback displace the deploys that the next rollback needs.
+#[derive(PartialEq, Eq, Hash)]
+enum Role {
+    NoChange,
+    Deploy,
+    UndoneOrUndo,
+}
+
+fn role(record: &Record) -> Role {
+    if record.end.as_ref().is_none_or(|end| end.manifest.keys == 0) {
+        Role::NoChange
+    } else if record.reverts.is_some() || record.reverted_by.is_some() {
+        Role::UndoneOrUndo
+    } else {
+        Role::Deploy
+    }
 }
 
 #[derive(Default)]
@@ -34,12 +52,12 @@ pub fn verdicts(
     bytes_per_prefix: u64,
     now_ms: u64,
 ) -> Vec<Keep> {
-    let mut prefixes: HashMap<&str, Kept> = HashMap::new();
+    let mut prefixes: HashMap<(&str, Role), Kept> = HashMap::new();
     let mut tokens: HashMap<&str, usize> = HashMap::new();
     let mut verdicts = Vec::with_capacity(records.len());
     for record in records {
         let (kept, standing) = (
-            prefixes.entry(record.prefix()).or_default(),
+            prefixes.entry((record.prefix(), role(record))).or_default(),
             register.standing(&record.claim),
         );
         let needs_plan = match &record.end {

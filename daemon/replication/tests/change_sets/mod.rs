@@ -441,6 +441,22 @@ async fn a_repeated_upload_keeps_the_old_values_and_a_missing_part_changes_nothi
 }
 
 #[tokio::test]
+async fn a_late_repetition_of_a_beginning_begins_nothing() {
+    let lab = Lab::start(PATIENCE);
+    let request = |prefix: &str| BeginRequest {
+        nonce: Some(7),
+        prefix: prefix.to_owned(),
+        ..BeginRequest::default()
+    };
+    let first = lab.begin_with(0, request("k/")).await.expect("begun");
+    lab.sets[0].commit(first, 0).await.expect("applied");
+    lab.begin_with(1, request("k/")).await.expect("repeated");
+    assert!(lab.begin_with(1, request("other/")).await.is_err());
+    let states = lab.list().await.into_iter().map(|set| set.state);
+    assert!(states.eq([ChangeSetState::Applied]));
+}
+
+#[tokio::test]
 async fn a_change_set_whose_plan_is_lost_ends_incomplete() {
     let lab = Lab::start(2 * LOOK);
     let record = lab.plan(0, "k/", &["k/1"], 1).await.expect("planned");

@@ -54,7 +54,11 @@ impl Draft {
         observer: Observer,
     ) -> anyhow::Result<Self> {
         let client = cluster.patient().clone();
-        let set = client.read(|node| node.begin_change_set(request)).await;
+        let request = BeginRequest {
+            nonce: Some(rand::random()),
+            ..request.clone()
+        };
+        let set = client.read(|node| node.begin_change_set(&request)).await;
         Ok(Self {
             set: set.map_err(refusal)?,
             client,

@@ -55,7 +55,7 @@ impl fmt::Display for Overtaken {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         write!(
             f,
-            "{:?} has changed again, and a later deploy of its prefix is in effect",
+            "{:?} has changed again, and a later change set of its prefix is in effect",
             self.key
         )
     }

@@ -69,12 +69,14 @@ pub fn latest(sets: &[ChangeSet], prefix: &str, client: Option<&str>) -> Choice 
     latest.map_or(Choice::Unknown, |set| of(set, set.prefix == prefix))
 }
 
-/// The deploys in effect that follow the one with this ID. The undo of a change set is none.
-pub fn later(sets: Vec<ChangeSet>, id: &str) -> Vec<ChangeSet> {
-    let later = sets.into_iter().take_while(|set| set.id != id);
-    later
-        .filter(|set| is_in_effect(set) && set.reverts.is_none())
-        .collect()
+/// The change sets in effect that follow the one with this ID. A revert does not count if its target follows it too.
+pub fn later(mut sets: Vec<ChangeSet>, id: &str) -> Vec<ChangeSet> {
+    sets.truncate(sets.iter().take_while(|set| set.id != id).count());
+    let ids: BTreeSet<String> = sets.iter().map(|set| set.id.clone()).collect();
+    sets.retain(|set| {
+        is_in_effect(set) && !set.reverts.as_ref().is_some_and(|id| ids.contains(id))
+    });
+    sets
 }
 
 #[cfg(test)]
@@ -133,6 +135,16 @@ mod tests {
             ("a e a", "several 2"),
         ] {
             assert_eq!(text(named(&sets(attempts), "c/")), chosen, "{attempts}");
+        }
+    }
+
+    #[test]
+    fn a_revert_follows_a_change_set_unless_it_cancels_a_later_one() {
+        for (target, wanted) in [("1", &[][..]), ("3", &["0"])] {
+            let mut all = sets("v r a r");
+            all[0].reverts = Some(target.to_owned());
+            let later = later(all, "2");
+            assert!(later.iter().map(|set| &set.id).eq(wanted), "{target}");
         }
     }
 

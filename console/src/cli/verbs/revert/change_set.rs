@@ -5,7 +5,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     data::{
         bulk::{Cluster, Connected, cluster_time},
-        change_sets::{self, NO_PLAN, counts_text, label, title},
+        change_sets::{self, NO_PLAN, counts_text, title},
         history::{Change, authors_text, time_text},
         revert::{
             Applied, Preview,
@@ -138,7 +138,7 @@ fn offer(client: &Client, set: &ChangeSet, times: &TimeFormat) -> String {
     format!(
         "{}    # {} of {} at {}",
         undo_command(client, set),
-        label(set, &[]),
+        title(set),
         key_line(&set.prefix),
         time_text(set.began_at, times)
     )
@@ -297,7 +297,7 @@ pub async fn abort(client: &Client, selector: Selector<'_>, args: &RevertArgs) -
         sets.iter().map(line),
     )?;
     if sets.is_empty() {
-        report!("it has ended, so there is nothing to abort");
+        report!("that change set has ended, so there is nothing to abort");
     } else if !args.yes {
         report!(
             "an abort leaves the keys as they are, so readers may see a part of the change set until you revert it"

@@ -73,3 +73,14 @@ fn empty_deploys_displace_no_plan_and_a_token_has_a_limit() {
         .collect();
     assert_eq!(kept(&flood), (RECORDS_PER_TOKEN_MAX, Nothing));
 }
+
+#[test]
+fn neither_empty_runs_nor_a_rollback_displace_a_deploy() {
+    let last = |records: &[super::Record]| verdicts(records, &Register::default(), 100, 0).pop();
+    let mut runs = vec![record("a/", false, Some(0)); 2 * BARE_RECORDS_MAX];
+    runs.push(record("a/", false, Some(9)));
+    assert_eq!(last(&runs), Some(Record));
+    let mut rollback = vec![record("a/", true, Some(45)); 3];
+    (rollback[0].reverts, rollback[1].reverted_by) = (Some("x".into()), Some("x".into()));
+    assert_eq!(last(&rollback), Some(RecordAndPlan));
+}
