@@ -81,8 +81,8 @@ fn each_guarantee_names_tests_that_run_in_ci() {
     let rows = tables.flat_map(|table| table.lines().skip(1).take_while(|l| l.starts_with('|')));
     let rows: Vec<&str> = rows.collect();
     let manual = read(&workspace().join("docs/guarantees.md"));
-    let (_, promises) = manual.split_once("\n## Data\n").expect("the first heading");
-    let promised = promises.lines().filter_map(|line| line.strip_prefix("- "));
+    let (_, lists) = manual.split_once("\n## Data\n").expect("the first heading");
+    let promised = lists.lines().filter_map(|line| line.strip_prefix("- "));
     let promised: Vec<_> = promised.map(|item| item.split(['*', '.']).nth(2)).collect();
     let tested = rows.iter().map(|row| row.split('|').nth(1).map(str::trim));
     assert!(!rows.is_empty());

@@ -42,12 +42,13 @@ async fn change_sets_wait_for_the_last_node_and_survive_a_rollback() {
                 "{refused:?}"
             );
         }
+        let before = jiff::Timestamp::now();
         run(released, 0, 0, sync).await;
         let refused = run(
             console,
             0,
             4,
-            "revert --prefix to/ --before 1h --delete --incomplete --yes",
+            &format!("revert --prefix to/ --before {before} --delete --incomplete --yes"),
         )
         .await;
         assert!(

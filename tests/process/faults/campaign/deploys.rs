@@ -95,7 +95,7 @@ async fn pipeline(at: usize, all: &[String], rng: &RefCell<StdRng>, counts: &Cou
             let mut console = spawn(all, line);
             match timeout(patience, console.wait()).await {
                 Ok(ended) if ended.as_ref().is_ok_and(std::process::ExitStatus::success) => {
-                    count(counter)
+                    count(counter);
                 }
                 Ok(_) => {}
                 Err(_) => {

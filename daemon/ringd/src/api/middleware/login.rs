@@ -348,8 +348,8 @@ mod tests {
                     .any(|start| path.starts_with(start));
                 let expected = match (path.as_str(), &method) {
                     ("/healthz" | "/readyz", _) => vec![Right::None],
-                    ("/api/v1/watch" | "/api/v1/versions", _) => vec![Right::Read],
-                    ("/api/v1/change-sets", &Method::GET) => vec![Right::Read],
+                    ("/api/v1/watch" | "/api/v1/versions", _)
+                    | ("/api/v1/change-sets", &Method::GET) => vec![Right::Read],
                     _ if path.starts_with("/api/v1/change-sets") => vec![Right::Write],
                     _ if is_data => vec![Right::Read, Right::Write],
                     // it shows the prefixes of other clients
