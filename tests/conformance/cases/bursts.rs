@@ -14,6 +14,7 @@ use crate::{
 
 super::cases![
     a_burst_of_reads_queues_and_holds_up_nothing_else,
+    items_that_wait_for_a_deploy_hold_up_no_other_read,
     a_silent_node_holds_up_no_write_that_it_has_not_received,
     unanswered_writes_to_one_address_hold_up_no_others,
     a_queue_fails_with_the_calls_before_it,
@@ -54,6 +55,18 @@ async fn a_burst_of_reads_queues_and_holds_up_nothing_else(scene: &Scene) {
     assert!(scene.relays.seen(Request::is_read).len() <= 4 * AT_ONCE);
     open.send_replace(true);
     assert_eq!(reads.reply().await, Ok(json!({"ok": 200})));
+}
+
+async fn items_that_wait_for_a_deploy_hold_up_no_other_read(scene: &Scene) {
+    let client = of_one_address(scene, json!({"timeout": LONG, "retry_for": 0})).await;
+    let is_page = |request: &Request| request.head.contains("values=true");
+    let (open, gate) = watch::channel(false);
+    scene.relays.always(is_page, Action::Hold(gate));
+    let items = burst(&client, 2 * AT_ONCE, "items", scene);
+    scene.relays.sees(AT_ONCE, is_page).await;
+    client.ok("get", json!({"key": scene.key})).await;
+    open.send_replace(true);
+    assert_eq!(items.reply().await, Ok(json!({"ok": 2 * AT_ONCE})));
 }
 
 /// All writes reach a relay while the first are still unanswered. Returns those requests.

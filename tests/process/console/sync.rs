@@ -1,5 +1,6 @@
 //! `ringmaster sync` and `list --values` with real nodes: what they change, print and refuse.
 
+mod backups;
 mod change_sets;
 mod checkouts;
 mod exclusions;

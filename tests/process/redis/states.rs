@@ -205,7 +205,6 @@ refuses_nothing! {
     five_replicas_and_two_nodes_down: raised().await.with_node_down().await;
     lowered_to_one_replica: Table::calm().await.with_replicas("1").await;
     a_large_neighbouring_database: with_neighbour().await;
-    a_node_of_the_latest_release: mixed().await;
 }
 
 async fn restarted() -> Table {
@@ -266,6 +265,21 @@ async fn mixed() -> Table {
     cluster.run(0, &[]).await;
     cluster.agree().await;
     Table::of(cluster).await.prepared().await
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server and the released binaries"]
+async fn a_node_of_the_latest_release() {
+    let refusals = Refusals {
+        rows: &["stores_console_sync"],
+        texts: &["change sets need"],
+    };
+    let table = mixed().await;
+    for key in table.run(refusals).await {
+        let copy = format!("{key}-copy:");
+        let listed = succeeds(&endpoints(&table.cluster), &["list", &copy]).await;
+        assert_eq!(listed.out, "");
+    }
 }
 
 #[tokio::test]

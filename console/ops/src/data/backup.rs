@@ -2,6 +2,7 @@
 //!
 //! Work that never waits for the network runs on a thread of its own, so the caller can drop a future at any moment.
 
+mod copy;
 mod policy;
 mod retention;
 mod save;

@@ -7,6 +7,7 @@
 mod adding;
 mod clock;
 mod connecting;
+mod deploys;
 mod locks;
 mod observer;
 mod reading;
@@ -22,8 +23,9 @@ use ringmaster_shared::api::health::StatusResponse;
 
 pub use clock::{Clock, cluster_time};
 pub use connecting::Connected;
+pub use deploys::Earlier;
 pub(crate) use locks::{CANARY_KEY, is_lock};
-pub use observer::Observer;
+pub use observer::{Meter, Observer};
 pub use reading::{Extent, Found, Page};
 pub use restoring::{Saved, Tally};
 

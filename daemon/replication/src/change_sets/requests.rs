@@ -199,16 +199,16 @@ impl ChangeSets {
         if parts == 0 {
             return self.end_empty(record).await;
         }
-        let sealed = self.seal(record, parts).await;
+        let checked = self.check_plan(record, parts).await;
         let now = ledger.coordinator.time_to_show();
-        let manifest = match sealed {
+        let manifest = match checked {
             // an earlier request may be about to commit it, or may have ended it and deleted the plan
             Err(refusal @ (Refused(_) | ChangeSetError::TooLarge(_))) => {
                 let is_refused =
                     self.abort(record, false).await?.state == ChangeSetState::Uncommitted;
                 return if is_refused { Err(refusal) } else { Ok(()) };
             }
-            sealed => sealed?,
+            checked => checked?,
         };
         let commit = move |register: &mut Register| register.commit(&claim, &manifest, now);
         match ledger.edit_register(commit).await? {
@@ -224,7 +224,7 @@ impl ChangeSets {
     }
 
     /// Checks the whole plan, and stores the list of its keys.
-    async fn seal(&self, record: &Record, parts: u32) -> Result<Manifest> {
+    async fn check_plan(&self, record: &Record, parts: u32) -> Result<Manifest> {
         let (ledger, mut manifest, mut hashes) = (self.ledger(), Manifest::default(), Vec::new());
         self.ensure_upgraded()?;
         let reads = stream::iter(0..parts).map(|part| ledger.part(record.id(), part));

@@ -61,7 +61,7 @@ fn a_reading_from_before_a_result_does_not_let_it_pass() {
     });
 }
 
-/// The watcher is told of the pointer and of one key, and the reading finds the change set ended.
+/// The watcher is notified of the pointer and of one key, and the reading finds the change set ended.
 fn ended_unseen(pointer: bool) -> World {
     let mut world = World::deploying();
     let set = world.commit("p/", &["p/1", "p/2"]).expect("idle");

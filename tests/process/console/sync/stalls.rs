@@ -134,20 +134,30 @@ async fn stall_beside_a_registry(length: Duration) {
             "{query}"
         );
     }
-    site.run("ringmaster backup backups; ringmaster del --prefix config/services/ --yes")
+    let saved = site.exits(0, "ringmaster backup backups").await;
+    assert!(saved.err.contains("job has stalled"), "{saved:?}");
+    site.run("ringmaster del --prefix config/services/ --yes")
         .await;
     site.exits(4, "ringmaster revert --change-set job").await;
     site.run("ringmaster revert --change-set job --abort").await;
     assert_eq!(site.change_sets().await[0]["state"], "applying");
+    // it next sees its change set as reverted
+    let console = deploy.id().expect("it runs");
+    site.run(&format!("kill -STOP {console}")).await;
     site.run("ringmaster revert --change-set job --abort --yes")
         .await;
     assert_eq!(site.change_sets().await[0]["state"], "incomplete");
-    assert_eq!(wait(deploy).await.code, Some(1));
     timeout(GENEROUS, newcomer)
         .await
         .expect("in time")
         .expect("loaded");
     site.run("ringmaster revert --change-set job --yes").await;
+    site.run(&format!("kill -CONT {console}")).await;
+    let ended = wait(deploy).await;
+    assert!(
+        ended.code == Some(1) && ended.err.contains("ended incomplete"),
+        "{ended:?}"
+    );
     assert_eq!(
         site.run("ringmaster list config/ --values | cut -f2 | uniq")
             .await,

@@ -31,7 +31,7 @@ const FAULTS: [Fault; 6] = [
 /// More than one part.
 const KEYS: usize = 300;
 /// The prefix of each pipeline, and the folders that it deploys. Only the last also adds and deletes keys, because
-/// the revert of an outer deploy rightly brings back what it has deleted, whatever the inner one has done since.
+/// the revert of an outer deploy rightly restores what it has deleted, whatever the inner one has done since.
 const PIPELINES: [(&str, &[&str]); 3] =
     [("d/a/", &["", "in/"]), ("d/a/in/", &[""]), ("d/b/", &[""])];
 

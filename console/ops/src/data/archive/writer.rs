@@ -18,6 +18,7 @@ use super::{
     entry::Entry,
     layout::{self, ADDED, Kind, MANIFEST},
     manifest::{FileEntry, Manifest, format_of},
+    reader,
 };
 use crate::{
     format::hex,
@@ -115,6 +116,22 @@ impl Writer {
         let line = self.line(entry)?;
         self.write(&line)
             .with_context(|| cannot("write", &self.dir))
+    }
+
+    /// Returns the entries so far, and begins again without them.
+    pub fn take_entries(
+        &mut self,
+    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Entry>> + use<>> {
+        let last = self.open.take().map(Part::end).transpose();
+        let last = last.with_context(|| cannot("write", &self.dir))?;
+        let mut entries = Vec::new();
+        for file in self.files.drain(..).chain(last) {
+            let path = self.dir.join(file.name);
+            entries.push(reader::open(&path)?);
+            fs::remove_file(&path).with_context(|| cannot("remove", &path))?;
+        }
+        self.keys = 0;
+        Ok(entries.into_iter().flatten())
     }
 
     /// Writes a line to the file of added keys.

@@ -117,6 +117,19 @@ impl Draft {
         self.writer.add(entry)
     }
 
+    /// Writes the files again without these keys.
+    pub fn remove(&mut self, is_removed: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+        (self.manifest.locks, self.manifest.expiring) = (0, 0);
+        self.manifest.lifetimes.clear();
+        for entry in self.writer.take_entries()? {
+            let entry = entry?;
+            if !is_removed(&entry.key) {
+                self.add(&entry)?;
+            }
+        }
+        Ok(())
+    }
+
     /// `missing` has the reasons why keys could not be read, and `losses` the members' report, or why there is none.
     pub fn finish(
         mut self,

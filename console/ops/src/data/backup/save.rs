@@ -1,6 +1,6 @@
 //! Creates, prunes and verifies backups, and exports keys. A backup has the keys of one cluster only.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use jiff::Timestamp;
@@ -8,19 +8,17 @@ use ringmaster_client::{Client, admin::Node};
 use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
+    copy,
     policy::Keep,
     retention::{self, Created, Draft, Losses},
 };
 use crate::{
     data::{
-        archive::{self, Backup, Catalog, Choice, Entry, Origin},
+        archive::{self, Backup, Catalog, Choice, Origin},
         bulk::{Cluster, Connected, Extent, Observer, Page},
     },
     format,
 };
-
-/// Reasons for missing keys that the manifest lists.
-const MISSING_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
@@ -52,26 +50,7 @@ pub async fn create(
         let dir = catalog.dir().to_owned();
         let open = move || Draft::begin(&dir, origin, options.new_baseline);
         let mut draft = spawn_blocking(open).await??;
-        let (mut meter, mut missing) = ((observer.begin)("saved"), Vec::new());
-        let (began, mut bytes) = (Instant::now(), 0);
-        let save = async |page: Page| {
-            block_in_place(|| page.entries.iter().try_for_each(|entry| draft.add(entry)))?;
-            meter(draft.keys(), page.done);
-            missing.extend(page.missing);
-            missing.truncate(MISSING_MAX);
-            bytes += page.entries.iter().map(Entry::bytes).sum::<usize>();
-            if let Some(rate) = options.rate {
-                let due = Duration::from_secs_f64(bytes as f64 / rate as f64);
-                tokio::time::sleep(due.saturating_sub(began.elapsed())).await;
-            }
-            anyhow::Ok(true)
-        };
-        let extent = Extent {
-            incomplete: options.incomplete,
-            ..Extent::default()
-        };
-        cluster.each_page(extent, save).await?;
-        drop(meter);
+        let missing = copy::all_keys(&cluster, &mut draft, options, observer).await?;
         // the nodes may have been merged into another cluster, with other keys
         if cluster.is_still(&id).await? {
             let losses = reported_losses(client).await;

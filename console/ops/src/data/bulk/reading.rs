@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use futures_util::{TryStreamExt, stream};
 use ringmaster_client::{
     Error as ClientError,
@@ -29,7 +29,7 @@ pub struct Extent {
     pub incomplete: bool,
     /// In byte order also without a prefix, which is slower.
     pub sorted: bool,
-    /// Wait for change sets, and fail rather than show a part of one. Only with a prefix, or `sorted`.
+    /// Fail rather than show a part of a change set. With a prefix or `sorted`, wait for one first.
     pub whole: bool,
 }
 
@@ -96,7 +96,11 @@ impl Cluster {
     /// Sends all entries to `out`, until its receiver is gone.
     pub async fn read_all(&self, extent: Extent, out: mpsc::Sender<Page>) -> anyhow::Result<()> {
         if !extent.sorted && extent.prefix.is_empty() {
-            return self.by_partition(&extent, &out).await;
+            return if extent.whole {
+                self.between_change_sets(&extent, &out).await
+            } else {
+                self.by_partition(&extent, &out).await
+            };
         }
         if extent.incomplete {
             return self.by_key(&extent, |_| true, &out).await;
@@ -114,6 +118,24 @@ impl Cluster {
             if out.send(page).await.is_err() {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    async fn between_change_sets(
+        &self,
+        extent: &Extent,
+        out: &mpsc::Sender<Page>,
+    ) -> anyhow::Result<()> {
+        let earlier = self.earlier_change_sets().await;
+        self.by_partition(extent, out).await?;
+        if !out.is_closed()
+            && let Some(set) = self.change_sets_since(&earlier).await?.first()
+        {
+            bail!(
+                "a deploy of {:?} has changed keys meanwhile; repeat this when it has ended, or use `ringmaster backup`",
+                set.prefix
+            );
         }
         Ok(())
     }

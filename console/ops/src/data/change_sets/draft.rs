@@ -1,6 +1,6 @@
 //! Makes a change set: begins it, uploads its plan, commits it, and waits for its end.
 //!
-//! If the work ends early, for an error or a signal, the operator is told what has become of the change set.
+//! If the work ends early, for an error or a signal, it reports what has become of the change set.
 
 use std::{
     cell::Cell,

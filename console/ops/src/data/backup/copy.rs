@@ -1,0 +1,152 @@
+//! Copies all keys of a cluster into a backup, with all of each change set or nothing of it.
+//!
+//! The partitions are read one after the other. Then the prefixes that were deployed meanwhile are read again, each as a whole.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use anyhow::bail;
+use ringmaster_client::{Error as ClientError, ErrorCode};
+use tokio::task::block_in_place;
+
+use super::{Options, retention::Draft};
+use crate::data::{
+    archive::Entry,
+    bulk::{Cluster, Earlier, Extent, Meter, Observer, Page},
+    change_sets::title,
+};
+
+/// Reasons for missing keys that the manifest lists.
+const MISSING_MAX: usize = 1000;
+/// Each further one means that another deploy has interrupted the read of a prefix.
+const ROUNDS_MAX: usize = 10;
+
+struct Copy<'a> {
+    cluster: &'a Cluster,
+    draft: &'a mut Draft,
+    options: Options,
+    notice: fn(&str),
+    meter: Meter,
+    missing: Vec<String>,
+    began: Instant,
+    bytes: usize,
+}
+
+/// Returns the reasons why keys are missing.
+pub async fn all_keys(
+    cluster: &Cluster,
+    draft: &mut Draft,
+    options: Options,
+    observer: Observer,
+) -> anyhow::Result<Vec<String>> {
+    let earlier = cluster.earlier_change_sets().await;
+    let mut copy = Copy {
+        cluster,
+        draft,
+        options,
+        notice: observer.notice,
+        meter: (observer.begin)("saved"),
+        missing: Vec::new(),
+        began: Instant::now(),
+        bytes: 0,
+    };
+    let extent = Extent {
+        incomplete: options.incomplete,
+        ..Extent::default()
+    };
+    copy.read(extent).await?;
+    // an incomplete backup may lack any key, and its cluster cannot list a prefix
+    if copy.missing.is_empty() {
+        copy.read_deployed_again(&earlier).await?;
+    }
+    Ok(copy.missing)
+}
+
+/// Without the prefixes that begin with another one.
+fn outermost(prefixes: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut sorted = Vec::from_iter(BTreeSet::from_iter(prefixes));
+    sorted.dedup_by(|inner, outer| inner.starts_with(outer.as_str()));
+    sorted
+}
+
+fn is_conflict(error: &anyhow::Error) -> bool {
+    let error = error.downcast_ref::<ClientError>();
+    error.is_some_and(|error| error.is(ErrorCode::Conflict))
+}
+
+impl Copy<'_> {
+    async fn read(&mut self, extent: Extent) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        let save = async |page: Page| {
+            let mut entries = page.entries.iter();
+            block_in_place(|| entries.try_for_each(|entry| self.draft.add(entry)))?;
+            (self.meter)(self.draft.keys(), page.done);
+            self.missing.extend(page.missing);
+            self.missing.truncate(MISSING_MAX);
+            self.bytes += page.entries.iter().map(Entry::bytes).sum::<usize>();
+            if let Some(rate) = self.options.rate {
+                let due = Duration::from_secs_f64(self.bytes as f64 / rate as f64);
+                tokio::time::sleep(due.saturating_sub(self.began.elapsed())).await;
+            }
+            anyhow::Ok(true)
+        };
+        cluster.each_page(extent, save).await
+    }
+
+    async fn deployed(&self, earlier: &Earlier) -> anyhow::Result<Vec<String>> {
+        let sets = self.cluster.change_sets_since(earlier).await?;
+        Ok(outermost(sets.into_iter().map(|set| set.prefix)))
+    }
+
+    async fn read_deployed_again(&mut self, earlier: &Earlier) -> anyhow::Result<()> {
+        let mut due = self.deployed(earlier).await?;
+        let mut whole: Vec<String> = Vec::new();
+        for _ in 0..ROUNDS_MAX {
+            if due.is_empty() {
+                break;
+            }
+            let is_due = |key: &str| due.iter().any(|prefix| key.starts_with(prefix));
+            block_in_place(|| self.draft.remove(is_due))?;
+            whole.retain(|prefix| !is_due(prefix));
+            let mut interrupted = Vec::new();
+            for prefix in due {
+                match self.read_whole(&prefix).await {
+                    Ok(()) => whole.push(prefix),
+                    Err(error) if is_conflict(&error) => interrupted.push(prefix),
+                    Err(error) => return Err(error),
+                }
+            }
+            // a later deploy of a shorter prefix is in these keys, and not in the others
+            let mut wider = self.deployed(earlier).await?;
+            wider.retain(|outer| {
+                let is_inner = |inner: &String| inner != outer && inner.starts_with(outer);
+                whole.iter().any(is_inner)
+            });
+            due = outermost(wider.into_iter().chain(interrupted));
+        }
+        if let Some(prefix) = due.first() {
+            bail!(
+                "deploys have changed the prefix {prefix:?} during each of {ROUNDS_MAX} reads; pause them, and repeat the backup"
+            );
+        }
+        Ok(())
+    }
+
+    async fn read_whole(&mut self, prefix: &str) -> anyhow::Result<()> {
+        let stalled = self.cluster.await_change_sets(prefix).await?;
+        if let Some(set) = &stalled {
+            (self.notice)(&format!(
+                "warning: {} has stalled, so the backup has the same part of it as the cluster; see `ringmaster doctor`",
+                title(set)
+            ));
+        }
+        let extent = Extent {
+            sorted: true,
+            whole: stalled.is_none(),
+            ..Extent::of(prefix)
+        };
+        self.read(extent).await
+    }
+}
