@@ -215,8 +215,7 @@ impl<'a> Write<'a> {
 
     /// Instead of [`Self::ttl`]: the value keeps the deadline of the one that it replaces, with all its renewals.
     ///
-    /// If the key has no value, or one without a deadline, the new value never expires. So add [`Self::if_match`] for
-    /// a key that may have expired.
+    /// Without another condition, the write requires that the key has a value, so it fails after the key has expired.
     ///
     /// Nodes refuse it with [`Consistency::One`](crate::Consistency::One).
     pub fn keep_ttl(self) -> Self {

@@ -128,10 +128,10 @@ async fn a_write_keeps_a_renewal_that_came_after_its_read() {
     let read = entry(&client, "k").await.expect("a value");
     assert_eq!(read.expires_at, deadline);
 
-    for (key, kept) in [("k", deadline), ("absent", None)] {
-        let written = client.put_bytes(key, [0]).keep_ttl().send().await;
-        assert_eq!(written.expect("written").expires_at, kept, "{key}");
-    }
+    let written = client.put_bytes("k", [0]).keep_ttl().send().await;
+    assert_eq!(written.expect("written").expires_at, deadline);
+    let absent = client.put_bytes("absent", [0]).keep_ttl().await;
+    assert_eq!(absent.expect_err("refused").status(), Some(412));
 }
 
 #[tokio::test]

@@ -84,8 +84,9 @@ async fn keep_ttl_keeps_the_deadline_that_the_key_has() {
         assert_eq!(read["expires_at"], renewed["expires_at"], "{put}");
     }
     assert_eq!(run("get k --raw").await.out, "4");
-    run("put absent 1 --keep-ttl").await;
-    assert!(run("get absent -o json").await.json()["ttl"].is_null());
+    let absent = ringmaster(&all, &["put", "absent", "1", "--keep-ttl"]).await;
+    assert_eq!(absent.code, Some(4), "{absent:?}");
+    assert_eq!(run("list").await.out, "k\n");
 
     for other in [
         ["--ttl", "1h"],

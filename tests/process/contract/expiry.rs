@@ -328,9 +328,11 @@ async fn keep_ttl_keeps_a_deadline_that_was_renewed_since_the_read() {
 
     put(&apis[0], "permanent", json!({"value": 1})).await;
     put(&apis[0], "due", json!({"value": 1, "expires_at": PAST})).await;
-    for key in ["permanent", "due", "absent"] {
-        assert_eq!(put(&apis[0], key, body.clone()).await.status, 200);
-        assert_eq!(read(&apis[1], key).await.expires_at, None, "{key}");
+    assert_eq!(put(&apis[0], "permanent", body.clone()).await.status, 200);
+    assert_eq!(read(&apis[1], "permanent").await.expires_at, None);
+    for key in ["due", "absent"] {
+        assert_eq!(put(&apis[0], key, body.clone()).await.status, 412, "{key}");
+        assert_eq!(apis[1].value(key).await.expect("read"), None, "{key}");
     }
     for query in ["ttl=5", "consistency=one", &format!("expires_at={PAST}")] {
         let reply = put(&apis[0], &format!("s?{query}"), body.clone()).await;

@@ -28,7 +28,7 @@ pub struct WriteRequest {
     /// The versions that the client has read; `None` supersedes all existing ones.
     pub context: Option<VersionVector>,
     pub condition: Condition,
-    /// The value takes the deadline of the one that it replaces.
+    /// The value takes the deadline of the one that it replaces. That needs a condition, for its election.
     pub keeps_deadline: bool,
     /// In milliseconds. It becomes the value's deadline when the coordinator has asked for the time.
     pub ttl: Option<u64>,

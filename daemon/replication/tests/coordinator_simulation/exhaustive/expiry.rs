@@ -11,7 +11,7 @@ use super::{
         Known::{First, Last},
         Op::{self, Delete, Finish, Put, Read, Renew, Sweep},
         Scenario,
-        When::{Always, Matches},
+        When::{Always, Matches, Present},
     },
     search::search,
     verdict::{
@@ -67,13 +67,13 @@ fn an_update_that_keeps_the_deadline_undoes_no_renewal() {
             .client(2, &[Op::Update(when)])
             .client(2, &[RENEW])
     };
-    needs(&["deadline-election"], scenario(Always));
+    needs(&["present-election"], scenario(Present));
     holds(scenario(Matches(First)));
 }
 
 #[test]
 fn an_update_keeps_no_deadline_that_has_passed() {
-    let scenario = expiring(Register).client(3, &[Op::Update(Always)]).at(DUE);
+    let scenario = expiring(Register).client(3, &[Op::Update(Present)]).at(DUE);
     needs(&["conditions-look"], scenario.in_every_order());
 }
 

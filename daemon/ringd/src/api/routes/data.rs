@@ -218,7 +218,7 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
            ("consistency" = Option<Consistency>, Query, description = "quorum by default"),
            ("ttl" = Option<f64>, Query, description = "Seconds after which the value expires, unless they are in the body"),
            ("expires_at" = Option<String>, Query, format = DateTime, description = "Instead of ttl: the deadline that a read returned"),
-           ("keep_ttl" = Option<bool>, Query, description = "Instead of both: keep the deadline of the value that this one replaces"),
+           ("keep_ttl" = Option<bool>, Query, description = "Instead of both: keep the deadline of the value that this one replaces; without a condition, it implies If-Match: *"),
            ("If-Match" = Option<String>, Header, description = "An ETag: writes only if the key still has exactly this version; *: only if it has a value"),
            ("If-None-Match" = Option<String>, Header, description = "*: writes only if the key is absent"),
            ("X-Ring-Context" = Option<String>, Header, description = "The context of raw bytes"),
@@ -264,6 +264,10 @@ pub async fn write(
     order.keeps_deadline = put.keep_ttl || options.keep_ttl;
     if order.keeps_deadline {
         check_keep_ttl(lifetime, order.consistency)?;
+        // a session that has just expired would otherwise return for ever
+        if order.condition == Condition::Always {
+            order.condition = Condition::Present;
+        }
     } else if lifetime.is_none() {
         lifetime = Lifetime::in_headers(&headers)?;
     }

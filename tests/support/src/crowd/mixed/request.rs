@@ -220,14 +220,9 @@ impl Request {
             Kind::PutIfPresent | Kind::DeleteIfPresent => Some(Condition::Present),
             Kind::PutIfAbsent | Kind::BatchPutIfAbsent => Some(Condition::Absent),
             Kind::PutKeepTtl => {
-                let conditions = [
-                    None,
-                    None,
-                    tag,
-                    Some(Condition::Present),
-                    Some(Condition::Absent),
-                ];
-                conditions.choose(random).cloned().flatten()
+                let conditions = [tag, Some(Condition::Present), Some(Condition::Absent)];
+                let chosen = conditions.choose(random).cloned().flatten();
+                chosen.or(Some(Condition::Present))
             }
             _ => None,
         };
@@ -455,8 +450,7 @@ impl Store {
             None => return status == 412,
         }
         let is_write = replaces && status == 200;
-        let is_elected =
-            replaces && (request.condition.is_some() || request.kind == Kind::PutKeepTtl);
+        let is_elected = replaces && request.condition.is_some();
         let op = Op {
             timing: self.timing(is_elected, proven.is_none()),
             client: format!("{:?} at {}", request.kind, exchange.node),

@@ -55,9 +55,9 @@ impl Condition {
 }
 
 impl WriteRequest {
-    /// Whether the write depends on the key's value, by a condition or for its deadline.
+    /// Whether the write depends on the key's value.
     pub fn depends_on_value(&self) -> bool {
-        self.condition != Condition::Always || self.keeps_deadline
+        self.condition != Condition::Always
     }
 
     pub fn needs_election(&self) -> bool {
@@ -65,7 +65,7 @@ impl WriteRequest {
             return false;
         }
         match self.condition {
-            Condition::Always => self.keeps_deadline && !broken("deadline-election"),
+            Condition::Always => false,
             Condition::Present => !broken("present-election"),
             Condition::Absent | Condition::Exactly(_) | Condition::ChangedBy(_) => true,
         }
