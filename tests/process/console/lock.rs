@@ -163,6 +163,20 @@ async fn only_a_timeout_ends_the_wait_in_an_outage() {
     assert_eq!((ended.code, &*ended.out), (Some(0), "ran\n"), "{ended:?}");
 }
 
+#[tokio::test]
+async fn a_lock_without_a_quorum_is_not_reported_as_held() {
+    let mut cluster = Cluster::start(3).await;
+    let all = endpoints(&cluster);
+    cluster.nodes[1].kill9();
+    cluster.nodes[2].pause();
+    let attempt = async |timeout| {
+        let args = ["lock", "k", "--ttl=30s", timeout, "--", "true"];
+        let ended = ringmaster(&all[..1], &args).await;
+        assert_eq!(ended.code, Some(3), "{timeout}: {ended:?}");
+    };
+    tokio::join!(attempt("--timeout=0"), attempt("--timeout=1"));
+}
+
 async fn is_locked(all: &[String]) {
     eventually("it is locked", GENEROUS, async || {
         let listed = ringmaster(all, &["list", "--locks", "--output", "json"]).await;

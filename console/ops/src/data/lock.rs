@@ -37,8 +37,10 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why the lock was not acquired.
 pub enum Missed {
-    /// With what kept the lock from this process.
-    TimedOut(String),
+    /// The timeout has ended, and the latest attempt has met another process.
+    Held(String),
+    /// The timeout has ended, and the cluster has not decided the latest attempt.
+    Unavailable(String),
     Failed(ClientError),
 }
 
@@ -72,10 +74,13 @@ pub async fn key(
     }
 }
 
+fn is_contention(error: &ClientError) -> bool {
+    error.is(ErrorCode::PreconditionFailed) || error.is(ErrorCode::KeyNotFound)
+}
+
 /// Whether the same request can get another answer.
 fn is_retryable(error: &ClientError) -> bool {
-    error.is(ErrorCode::PreconditionFailed)
-        || error.is(ErrorCode::KeyNotFound)
+    is_contention(error)
         || error.outcome() != Outcome::NotStored
         || (error.may_try_next_node() && !error.is_unreachable())
         || error.is(ErrorCode::TooBusy)
@@ -96,7 +101,7 @@ pub async fn acquire(
         let mut held = None;
         let Some(attempt) = wait.limit(key.attempt()).await else {
             let why = "the cluster has not responded within the timeout";
-            return Err(Missed::TimedOut(why.to_owned()));
+            return Err(Missed::Unavailable(why.to_owned()));
         };
         let failure = match attempt {
             Ok(Attempt::Won(lock)) => return Ok(lock),
@@ -122,9 +127,10 @@ pub async fn acquire(
             notice(&format!("{error}; retrying"));
         }
         if backoff.is_exhausted() {
-            let why = failure.map(|error| error.to_string());
-            let why = why.unwrap_or_else(|| format!("{} is still locked", shell_word(key.name())));
-            return Err(Missed::TimedOut(why));
+            return Err(match failure.filter(|error| !is_contention(error)) {
+                Some(error) => Missed::Unavailable(error.to_string()),
+                None => Missed::Held(format!("{} is still locked", shell_word(key.name()))),
+            });
         }
         match held {
             Some(held) => key.wait_for_release(&held, &mut backoff).await,

@@ -83,7 +83,7 @@ pub struct PutArgs {
     /// The value expires after this time, such as 90s, 30m or 7d; without it, the value never expires
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Option<Duration>,
-    /// Keep the deadline of the replaced value, including its renewals; if there is none, the value never expires
+    /// Keep the deadline of the replaced value, including its renewals; exit 4 if the key has no value
     #[arg(long, conflicts_with_all = ["ttl", "expires_at", "batch"])]
     pub keep_ttl: bool,
     /// The value expires at this time, such as the `expires_at` that `get --output json` returned for another key
@@ -196,9 +196,9 @@ pub struct WatchArgs {
 /// Without `--ttl`, the lock never expires, and an outage never ends the command. If this program is killed or
 /// loses its machine, the key stays, and a command that waits prints how to release it.
 ///
-/// The exit code is 126 or 127 if the command cannot be run, 4 if `--timeout` has passed, and 1 if the command
-/// succeeded but another client released the lock while it ran. The lock is held until everything that the
-/// command has started has ended, too.
+/// The exit code is 126 or 127 if the command cannot be run, and 1 if it succeeded but another client released the
+/// lock while it ran. After `--timeout`, it is 4 if the lock is held, and 3 in an outage. The lock is held until
+/// everything that the command has started has ended, too.
 ///
 /// Signals that would end this program reach the command once, also if sent to the process group.
 /// Ctrl+Z stops both, and the lock stays held; with `--ttl`, the renewals stop too.
@@ -214,7 +214,7 @@ pub struct LockArgs {
     /// The lock frees itself this long after its last renewal, such as 30s; exit 4 if the cluster accepts no deadlines
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Option<Duration>,
-    /// How long to wait for the lock, also in an outage; then exit 4 without running the command [default: for ever]
+    /// How long to wait for the lock; then exit 4 without running the command, or 3 in an outage [default: for ever]
     #[arg(long, value_name = "DURATION", value_parser = time::seconds)]
     pub timeout: Option<Duration>,
     /// What to run

@@ -140,10 +140,10 @@ async fn further_request(relay: &mut Relay, first: Option<Instant>) {
 }
 
 fn error_of(missed: Missed) -> CliError {
-    match missed {
-        Missed::TimedOut(why) => {
-            CliError::Stopped(exit::REFUSED, format!("{why}; the command was not run"))
-        }
-        Missed::Failed(error) => error.into(),
-    }
+    let (exit, why) = match missed {
+        Missed::Held(why) => (exit::REFUSED, why),
+        Missed::Unavailable(why) => (exit::UNREACHABLE, why),
+        Missed::Failed(error) => return error.into(),
+    };
+    CliError::Stopped(exit, format!("{why}; the command was not run"))
 }
