@@ -7,7 +7,6 @@ import collections
 import enum
 import gc
 import logging
-import math
 import os
 import random
 import signal
@@ -182,24 +181,26 @@ class Synchronous(unittest.TestCase):
             ring.put(key, 1)
         live = ring.live_map(f"{self.key}/")
 
-        class Changed:
+        def change(frame, event, listed):
             """The keys change between the two steps of `dict`."""
-
-            def keys(self):
-                listed = live.keys()
+            if event == "return" and frame.f_code is type(live).keys.__code__:
+                sys.setprofile(None)
                 ring.put(first := next(iter(listed)), 2)
                 ring.delete(keys[first == keys[0]])
-                # in another thread, because a newer state ends the lookups of this one
-                with ThreadPoolExecutor() as pool:
-                    pool.submit(eventually, lambda: list(live.values()) == [2]).result()
-                return listed
+                eventually(lambda: list(live.values()) == [2])
 
-            def __getitem__(self, key):
-                return live[key]
+        sys.setprofile(change)
+        self.assertEqual(dict(live), dict.fromkeys(keys, 1))
+        self.assertEqual(list({**live}.values()), [2])
 
-        with mock.patch("ringmaster_client._live_map._LOOKUP_PAUSE", math.inf):
-            self.assertEqual(dict(Changed()), dict.fromkeys(keys, 1))
-        self.assertEqual(list(dict(live).values()), [2])
+    def test_a_loop_over_the_keys_of_a_map_gets_their_current_values(self):
+        self.ring.put(key := f"{self.key}/a", 1)
+        live = self.ring.live_map(f"{self.key}/")
+        (listed,) = live.keys()
+        self.ring.put(key, 2)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(eventually, lambda: live[key] == 2).result()
+        self.assertEqual(live[listed], 2)
 
     def test_an_update_may_wait_for_another_of_its_key(self):
         def change(value):

@@ -2,6 +2,7 @@
 
 import contextlib
 import math
+import sys
 import threading
 from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
 from time import monotonic
@@ -19,8 +20,6 @@ from ._watch import follow
 _CATCH_UP = 1.0
 """How long the first reads in a forked process wait for a current state."""
 _NORMAL_AGE = 10.0
-_LOOKUP_PAUSE = 1.0
-"""After this pause, a lookup does not continue the run of lookups that follows `keys()`."""
 
 
 class _Follower:
@@ -34,20 +33,29 @@ class _Follower:
         """Cancelled at the first state or error."""
 
 
+def _instruction() -> tuple[object, ...]:
+    """The place in the program that has called the method of the map."""
+    frame = sys._getframe(3)
+    return id(frame), frame.f_code, frame.f_lasti
+
+
 class _Listing(threading.local):
-    """The rest of the entries whose keys a thread has listed last. `dict(map)` looks them up next, in this order."""
+    """The rest of the entries whose keys a thread has listed last.
+
+    `dict(map)` and `{**map}` list the keys and then look up each one, all within one instruction of the program.
+    """
 
     rest: Iterator[tuple[str, Any]] | None = None
-    used = 0.0
+    instruction: tuple[object, ...] = ()
 
     def begin(self, entries: dict[str, Any]) -> None:
-        self.rest, self.used = iter(entries.items()), monotonic()
+        self.rest, self.instruction = iter(entries.items()), _instruction()
 
     def take(self, key: str) -> Any:
-        """The listed value, if this lookup is the next one of such a run. So a copy never mixes two states."""
+        """The listed value, if this lookup belongs to such a copy. So a copy never mixes two states."""
         if self.rest:
-            (listed, value), last, self.used = next(self.rest, (None, GONE)), self.used, monotonic()
-            if listed is key and self.used - last < _LOOKUP_PAUSE:
+            listed, value = next(self.rest, (None, GONE))
+            if listed is key and _instruction() == self.instruction:
                 return value
             self.rest = None
         return GONE
@@ -147,8 +155,6 @@ class LiveMap(Mapping[str, Any]):
         return monotonic() - complete_at
 
     def _entries(self) -> Entries:
-        # a thread that has seen this state must not get a listed value of an earlier one
-        self._listing.rest = None
         return self._current()[0]
 
     def _whole(self) -> dict[str, Any]:
