@@ -459,6 +459,9 @@ async fn missing_members_are_named_by_a_purge_and_by_a_revert() {
         partial.code == Some(1) && partial.err.contains("still be on node-3"),
         "{partial:?}"
     );
+    let (api, key) = (cluster.api(0), json!({"key": "c:password"}));
+    let purge = api.send(Method::POST, "/api/v1/versions/purge", Some(&key));
+    assert_eq!(purge.await.expect("a response").status, 504);
     cluster.run(2, &[]).await;
     cluster.agree().await;
     succeeds(&all, &words("history c:password --purge --yes")).await;

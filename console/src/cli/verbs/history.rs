@@ -261,7 +261,13 @@ async fn purge(client: &Client, args: &HistoryArgs) -> Result<Exit> {
     } else {
         client.purge_history(&keys).await
     };
-    let done = done.map_err(CliError::Order)?;
+    let done = match done {
+        Ok(done) => done,
+        // an incomplete purge has its result in the details
+        Err(error) => {
+            serde_json::from_value(error.details().clone()).map_err(|_| CliError::Order(error))?
+        }
+    };
     let purged = done.purged.iter().map(|(id, entries)| {
         format!(
             "{id}: purged {}",
@@ -281,10 +287,10 @@ async fn purge(client: &Client, args: &HistoryArgs) -> Result<Exit> {
     args.output
         .output
         .print(&done, purged.chain(plans).chain(failed))?;
-    if done.change_sets == 0 && done.purged.values().all(|entries| *entries == 0) {
-        report!("no journal that answered had a value{}", prefix_hint(&keys));
-    }
     if done.failed.is_empty() {
+        if done.change_sets == 0 && done.purged.values().all(|entries| *entries == 0) {
+            report!("no journal had a value{}", prefix_hint(&keys));
+        }
         return Ok(exit::OK);
     }
     let names = format::names(&done.failed.keys().collect::<Vec<_>>());

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use axum::{Extension, Json, body::Body, extract::State, http::HeaderMap};
 use jiff::{SignedDuration, Timestamp};
-use ringd_base::time::timestamp_of_ms;
+use ringd_base::{list::with_commas, time::timestamp_of_ms};
 use ringd_node::{
     SharedNode,
     access::tokens::Need,
@@ -20,11 +20,13 @@ use ringmaster_shared::{
         ROWS_DEFAULT, VersionsQuery, VersionsResponse,
     },
     clock::Hlc,
+    error::ErrorCode,
     event::AdminCommand,
     json_text::JsonText,
     key::KEY_MAX_BYTES,
     version::Value,
 };
+use serde_json::json;
 
 use super::{key, service::DataService, value};
 use crate::api::{
@@ -262,7 +264,8 @@ fn of_put(known: &Known, earlier: Option<&Known>, complete_since: Option<Timesta
 /// sets that may have them. Times and clients stay.
 #[utoipa::path(post, path = "/api/v1/versions/purge", operation_id = "purge_versions", tag = "admin", security(("token" = ["operate"])), request_body = Keys,
     params(("keep_current" = Option<bool>, Query, description = "Only the values that were replaced or deleted; a revert can still restore the current ones later")),
-    responses((status = 200, description = "What each member has done; the purge is complete if `failed` is empty", body = PurgeResponse)))]
+    responses((status = 200, description = "No member has the values any more", body = PurgeResponse),
+              (status = 504, description = "Some members may still have them; `details` has the fields of the other response")))]
 pub async fn purge(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
@@ -289,5 +292,13 @@ pub async fn purge(
             response.failed.entry(node.facts.id.clone()).or_insert(why);
         }
     }
-    Ok(Json(response))
+    if response.failed.is_empty() {
+        return Ok(Json(response));
+    }
+    let message = format!(
+        "the values may still be on {}; purge again",
+        with_commas(response.failed.keys())
+    );
+    let error = ApiError::new(ErrorCode::DeadlineExceeded, message).details(json!(response));
+    Err(error.detail("outcome", "unknown"))
 }
