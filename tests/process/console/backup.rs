@@ -274,6 +274,12 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     assert_eq!(backups(dir.path()).len(), 4);
     let warned = succeeds(&all, &["verify", path]).await;
     assert!(warned.err.contains("twice as many keys (9)"), "{warned:?}");
+    let refused = ringmaster(&all, &["restore", path, "--yes"]).await;
+    let larger = format!("name {}", kept[1].display());
+    assert!(
+        refused.code == Some(4) && refused.err.contains(&larger),
+        "{refused:?}"
+    );
     let listed = succeeds(&all, &["verify", path, "--list"]).await.out;
     let states = listed.lines().filter_map(|line| line.rsplit(' ').next());
     let expected = ["STATE", "complete", "loss", "smaller", "smaller"];
@@ -297,6 +303,7 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     let refused = ringmaster(&all, &[&restore[..], &["--delete"]].concat()).await;
     assert_eq!(refused.code, Some(4), "{refused:?}");
     fs::remove_dir_all(gaps).expect("removed");
+    succeeds(&all, &["backup", path, "--new-baseline"]).await;
 
     let late = ringmaster(&all, &["verify", path, "--max-age", "1ms"]).await;
     assert_eq!(late.code, Some(1), "{late:?}");

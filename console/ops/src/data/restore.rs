@@ -35,6 +35,7 @@ use crate::{
         bulk::{AT_ONCE, Clock, Cluster, Connected, Observer, Saved, Tally},
         exclusions::Exclusions,
     },
+    format::shell_word,
 };
 
 /// Bytes of the entries of one request.
@@ -73,6 +74,11 @@ impl Plan {
                  use --overwrite alone to undo"
                     .into(),
             );
+        } else if let Some(larger) = &choice.larger {
+            return Some(format!(
+                "{larger}. To restore the latest backup, name {}",
+                shell_word(&backup.path.to_string_lossy())
+            ));
         } else if backup.manifest.origin.cluster_id != *cluster {
             "the latest backup is of another cluster"
         } else if choice.suspects.is_some() {
@@ -89,8 +95,8 @@ impl Plan {
 /// Loads a backup into a cluster that has just been created. Returns the number of keys.
 pub async fn load(client: &Client, dir: &Path, observer: Observer) -> anyhow::Result<u64> {
     let choice = Choice::of(dir, None, Timestamp::now())?;
-    if let Some(suspects) = &choice.suspects {
-        (observer.notice)(&format!("loading {}: {suspects}", choice.backup.name()));
+    for doubt in choice.suspects.iter().chain(&choice.larger) {
+        (observer.notice)(&format!("loading {}: {doubt}", choice.backup.name()));
     }
     verify(&choice, observer).await?;
     let connected = Cluster::connect(client, observer.notice).await?;

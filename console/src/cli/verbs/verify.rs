@@ -41,6 +41,9 @@ pub async fn run(common: &Common, args: &VerifyArgs) -> Result<Exit> {
     for warning in &choice.warnings {
         report!("{warning}");
     }
+    if let Some(larger) = &choice.larger {
+        report!("warning: {larger}");
+    }
     let max_age = args.max_age;
     let (suspects, gaps) = (choice.suspects.as_ref(), backup.manifest.gaps());
     let faults = [

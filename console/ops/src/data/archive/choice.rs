@@ -23,7 +23,9 @@ pub struct Choice {
     pub is_named: bool,
     /// Describes the newer backups that were passed over as suspect, if there are any.
     pub suspects: Option<String>,
-    /// What else was passed over, and whether the cluster had far more keys before.
+    /// Describes an earlier backup with far more keys, unless the operator has named this one.
+    pub larger: Option<String>,
+    /// What else was passed over.
     pub warnings: Vec<String>,
     /// The names of the older backups that are not suspect, the latest first.
     pub older: Option<String>,
@@ -79,6 +81,7 @@ impl Choice {
             backup: history.all[at].backup.clone(),
             is_named: false,
             suspects: suspects(&history.all[at + 1..]),
+            larger: history.shrunk_from(at).map(larger),
             warnings,
             older: older(&history, at),
         })
@@ -97,6 +100,7 @@ impl Choice {
             backup,
             is_named: true,
             suspects: None,
+            larger: None,
             warnings: Vec::new(),
         }
     }
@@ -134,21 +138,21 @@ fn suspects(newer: &[Listed]) -> Option<String> {
     ))
 }
 
+fn larger(backup: &Backup) -> String {
+    format!(
+        "an earlier backup has more than twice as many keys ({}); to restore those, name {}",
+        format::count(backup.manifest.keys),
+        format::shell_word(&backup.path.to_string_lossy())
+    )
+}
+
 fn warnings(history: &History, at: usize) -> Vec<String> {
     let misdated = names(history.all[..at].iter().filter(|b| b.is_misdated));
     let others = names(history.all[at + 1..].iter().rev().filter(|b| !b.is_suspect));
     let misdated = misdated.map(|all| format!("skipped backups dated in the future: {all}"));
     let others = others.map(|all| format!("skipped newer backups of other clusters: {all}"));
     let unreadable = history.unreadable.iter().map(|old| old.why.clone());
-    let larger = history.shrunk_from(at).map(|larger| {
-        format!(
-            "warning: an earlier backup has more than twice as many keys ({}); to restore those, name {}",
-            format::count(larger.manifest.keys),
-            format::shell_word(&larger.path.to_string_lossy())
-        )
-    });
-    let all = unreadable.chain(misdated).chain(others);
-    all.chain(larger).collect()
+    unreadable.chain(misdated).chain(others).collect()
 }
 
 /// The backups of other clusters that may be the ones that the operator wants. After a loss, the new cluster's own

@@ -137,11 +137,12 @@ fn a_cluster_that_shrinks_restores_its_latest_backup_and_keeps_the_large_one() {
         }
         let choice = dir.choice(1, on);
         assert_eq!(choice.backup.manifest.origin.started, day(on));
-        assert!(choice.suspects.is_none() && choice.warnings[0].contains(&large.name()));
+        assert!(choice.suspects.is_none());
+        assert!(choice.larger.expect("a larger one").contains(&large.name()));
     }
     // after a restore, the small ones do not count as kept
     assert!(dir.nightly(1, 4, 0..10) && large.path.exists());
-    assert!(dir.choice(1, 4).warnings.is_empty());
+    assert!(dir.choice(1, 4).larger.is_none());
 }
 
 #[test]
