@@ -285,10 +285,12 @@ pub(super) fn run_locked(
     // first, so that no machine can get a revision that is not listed
     revisions.add(&manifest);
     revisions.write(dir)?;
+    revisions.write(&report.console)?;
     write_manifest(&report.console, &manifest)?;
     for node in &report.nodes {
         manifest.node_id = Some(node.node_id.clone());
         revoked.write(&node.directory)?;
+        revisions.write(&node.directory)?;
         write_manifest(&node.directory, &manifest)?;
     }
     apply(own, &mut report.kept)?;

@@ -20,6 +20,7 @@ use super::{
         RINGMASTER, SEEDS, SETTINGS, TLS_CA, TOKENS,
     },
     read, refuse,
+    revisions::Revisions,
     revoked::Revoked,
     settings::{Settings, Values, key},
     trial::Trial,
@@ -64,9 +65,8 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
     let _lock = staged::lock(&etc)?;
     let install = Install { request, etc };
     let manifest = install.source("", MANIFEST)?;
-    let Manifest {
-        node_id, serial, ..
-    } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
+    let revision = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
+    let node_id = revision.node_id.clone();
     let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
     let (mut updates, mut is_first, mut old_values) = (Vec::new(), false, Values::new());
     let mut revoked = Revoked::read(&install.etc.join(RINGMASTER))?;
@@ -83,7 +83,7 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
     }
     updates.push(install.plan_console()?);
     let last = install.etc.join(RINGMASTER).join(LAST_MANIFEST);
-    install.ensure_not_older(serial, &last)?;
+    install.ensure_not_older(&revision, &last)?;
     if let Some(files) = update::conflicts(&updates) {
         return refuse(format!(
             "{files}: changed on this machine, and {} has another version. If you need that change, make it also \
@@ -256,15 +256,20 @@ impl Install<'_> {
     }
 
     /// A copy that was left on the machine would restore a revoked token or an old gossip key.
-    fn ensure_not_older(&self, serial: i64, last: &Path) -> anyhow::Result<()> {
+    fn ensure_not_older(&self, new: &Manifest, last: &Path) -> anyhow::Result<()> {
         let Some(own) = read(last)?.filter(|_| !self.request.overwrite) else {
             return Ok(());
         };
-        if serial >= parse_manifest(&own, last)?.serial {
+        let (own, earlier) = (
+            parse_manifest(&own, last)?,
+            Revisions::read(&self.request.source)?,
+        );
+        // `deploy` checks the list itself and sends none, and the previous release leaves an outdated one
+        if new.serial >= own.serial && (earlier.include(&own) || !earlier.include(new)) {
             return Ok(());
         }
         refuse(format!(
-            "{} is older than the files of this machine. Copy the directory again from where you run `ringmaster \
+            "{} is older than the files of this machine, or lacks their changes. Copy the directory again from where you run `ringmaster \
              init`; or {OVERWRITE}",
             self.request.source.display()
         ))

@@ -220,6 +220,27 @@ fn an_older_copy_and_a_part_of_one_are_refused() {
 }
 
 #[test]
+fn an_older_copy_is_refused_also_after_a_change_of_its_own() {
+    let site = Site::new();
+    let mut cp = std::process::Command::new("cp");
+    cp.arg("-a").args([site.path("ring"), site.path("older")]);
+    assert!(cp.status().expect("cp runs").success());
+    add_token(&site, "ring/tokens.toml", "new");
+    site.init(&[], &[]).expect("copied");
+    site.install(NODE_1, false).expect("installed");
+    let renewal = init::Request {
+        dir: site.path("older"),
+        renew: true,
+        ..site.request(&[], &[])
+    };
+    let later = Timestamp::now() + jiff::SignedDuration::from_secs(60);
+    init::run(&renewal, later).expect("renewed");
+    for source in ["older/nodes/node-1", "older/console"] {
+        site.refuses("lacks their changes", || site.install(source, false));
+    }
+}
+
+#[test]
 fn a_renewal_keeps_the_lifetime() {
     let (site, now) = (Site::new(), Timestamp::now());
     let request = init::Request {
