@@ -276,7 +276,9 @@ impl State {
             (Self::Standby { .. }, Command::Start { seeds }) => {
                 self.end_standby(RestartKind::StartCommand, seeds, now)
             }
-            (_, Command::Start { .. }) => Err(Refusal::NotInStandby("told to start")),
+            (_, Command::Start { .. }) => Err(Refusal::NotInStandby(
+                "told to start; if its hold time is over, it has used its data directory again, and a copy is outdated",
+            )),
             (Self::Stopping(_), _) => Err(Refusal::Stopping),
 
             (_, Command::Restart { why }) => self.restart(self.kind(now), now, because(why)),

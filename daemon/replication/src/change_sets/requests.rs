@@ -357,8 +357,7 @@ impl ChangeSets {
                 return Ok((found, before.number));
             }
             if since.is_some() {
-                let why =
-                    "a change set has changed these keys since the first page; list them again";
+                let why = "a change set may have changed these keys since the first page; list them again";
                 return Err(Refused(why.to_owned()).into());
             }
             if Instant::now() > deadline {
