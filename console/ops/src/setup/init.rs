@@ -281,16 +281,16 @@ pub(super) fn run_locked(
         node_id: None,
         serial: new.serial,
         checksum: Some(revisions::checksum(dir, new.nodes.keys())?),
+        revisions: Vec::new(),
     };
     // first, so that no machine can get a revision that is not listed
     revisions.add(&manifest);
     revisions.write(dir)?;
-    revisions.write(&report.console)?;
+    manifest.revisions = revisions.lines();
     write_manifest(&report.console, &manifest)?;
     for node in &report.nodes {
         manifest.node_id = Some(node.node_id.clone());
         revoked.write(&node.directory)?;
-        revisions.write(&node.directory)?;
         write_manifest(&node.directory, &manifest)?;
     }
     apply(own, &mut report.kept)?;

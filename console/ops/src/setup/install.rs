@@ -260,12 +260,14 @@ impl Install<'_> {
         let Some(own) = read(last)?.filter(|_| !self.request.overwrite) else {
             return Ok(());
         };
-        let (own, earlier) = (
-            parse_manifest(&own, last)?,
-            Revisions::read(&self.request.source)?,
-        );
-        // `deploy` checks the list itself and sends none, and the previous release leaves an outdated one
-        if new.serial >= own.serial && (earlier.include(&own) || !earlier.include(new)) {
+        let own = parse_manifest(&own, last)?;
+        let is_current = if new.revisions.is_empty() {
+            // a directory of the previous release
+            new.serial >= own.serial
+        } else {
+            Revisions::parse(&new.revisions)?.include(&own)
+        };
+        if is_current {
             return Ok(());
         }
         refuse(format!(

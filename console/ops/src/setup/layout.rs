@@ -63,4 +63,7 @@ pub struct Manifest {
     pub serial: i64,
     /// Of the files of all nodes: two copies of the directory can reach the same serial. Absent in older directories.
     pub checksum: Option<String>,
+    /// All that the directory has had, including this one. The previous release writes none.
+    #[serde(default)]
+    pub revisions: Vec<String>,
 }

@@ -25,19 +25,24 @@ impl Revisions {
     pub fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = dir.join(LIST);
         let list = read_with_conflicts(&path)?.unwrap_or_default();
-        let mut all = Self(Vec::new());
-        for line in git::list_lines(&list).with_context(|| cannot("read", &path))? {
-            let mut words = line.split_whitespace();
-            let Some(serial) = words.next() else { continue };
-            let serial = serial.parse().with_context(|| cannot("read", &path))?;
-            all.0.push((serial, words.next().map(str::to_owned)));
-        }
+        let all = git::list_lines(&list).and_then(|lines| Self::parse(&lines));
+        let mut all = all.with_context(|| cannot("read", &path))?;
         // `init` repairs a damaged manifest
         let present = read_with_conflicts(&dir.join(CONSOLE).join(MANIFEST))?;
         if let Some(Ok(present)) = present.as_deref().map(toml::from_slice) {
             all.add(&present);
         }
         Ok(all)
+    }
+
+    pub fn parse(lines: &[String]) -> anyhow::Result<Self> {
+        let mut all = Vec::new();
+        for line in lines {
+            let mut words = line.split_whitespace();
+            let Some(serial) = words.next() else { continue };
+            all.push((serial.parse()?, words.next().map(str::to_owned)));
+        }
+        Ok(Self(all))
     }
 
     pub fn add(&mut self, manifest: &Manifest) {
@@ -51,13 +56,16 @@ impl Revisions {
         self.0.iter().map(|(serial, _)| *serial).max().unwrap_or(0)
     }
 
-    pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
+    pub fn lines(&self) -> Vec<String> {
         let line = |(serial, checksum): &(i64, Option<String>)| match checksum {
-            Some(checksum) => format!("{serial} {checksum}\n"),
-            None => format!("{serial}\n"),
+            Some(checksum) => format!("{serial} {checksum}"),
+            None => serial.to_string(),
         };
-        let list: String = self.0.iter().map(line).collect();
-        update::remember(&dir.join(LIST), list.as_bytes())
+        self.0.iter().map(line).collect()
+    }
+
+    pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        update::remember(&dir.join(LIST), (self.lines().join("\n") + "\n").as_bytes())
     }
 
     /// Whether this directory wrote the files of a machine.

@@ -60,6 +60,7 @@ fn a_directory_of_an_earlier_release_knows_what_precedes_it() {
             node_id: None,
             serial: serial + installed,
             checksum: None,
+            revisions: Vec::new(),
         };
         assert_eq!(knows(&site, &installed), is_known, "{installed:?}");
     }
