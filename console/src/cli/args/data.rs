@@ -211,7 +211,7 @@ pub struct WatchArgs {
 pub struct LockArgs {
     /// The key
     pub name: String,
-    /// The lock frees itself this long after its last renewal, such as 30s; exit 4 if the cluster accepts no deadlines
+    /// The lock frees itself this long after its last renewal, such as 30s
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Option<Duration>,
     /// How long to wait for the lock; then exit 4 without running the command, or 3 in an outage [default: for ever]

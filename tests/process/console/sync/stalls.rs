@@ -134,8 +134,10 @@ async fn stall_beside_a_registry(length: Duration) {
             "{query}"
         );
     }
-    let saved = site.exits(0, "ringmaster backup backups").await;
-    assert!(saved.err.contains("job has stalled"), "{saved:?}");
+    let saved = site.exits(1, "ringmaster backup backups --keep 1").await;
+    assert!(saved.err.contains("job, which has stalled"), "{saved:?}");
+    site.run("zgrep -q config/599 backups/incomplete-*/*.gz")
+        .await;
     site.run("ringmaster del --prefix config/services/ --yes")
         .await;
     site.exits(4, "ringmaster revert --change-set job").await;

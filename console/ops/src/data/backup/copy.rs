@@ -1,13 +1,13 @@
 //! Copies all keys of a cluster into a backup, with all of each change set or nothing of it.
 //!
 //! The partitions are read one after the other. Then the prefixes that were deployed meanwhile are read again, each as a whole.
+//! If that is impossible, the backup counts as incomplete, so that it displaces no other one.
 
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},
 };
 
-use anyhow::bail;
 use ringmaster_client::{Error as ClientError, ErrorCode};
 use tokio::task::block_in_place;
 
@@ -27,14 +27,13 @@ struct Copy<'a> {
     cluster: &'a Cluster,
     draft: &'a mut Draft,
     options: Options,
-    notice: fn(&str),
     meter: Meter,
     missing: Vec<String>,
     began: Instant,
     bytes: usize,
 }
 
-/// Returns the reasons why keys are missing.
+/// Returns the reasons why the backup is incomplete.
 pub async fn all_keys(
     cluster: &Cluster,
     draft: &mut Draft,
@@ -46,7 +45,6 @@ pub async fn all_keys(
         cluster,
         draft,
         options,
-        notice: observer.notice,
         meter: (observer.begin)("saved"),
         missing: Vec::new(),
         began: Instant::now(),
@@ -69,6 +67,14 @@ fn outermost(prefixes: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut sorted = Vec::from_iter(BTreeSet::from_iter(prefixes));
     sorted.dedup_by(|inner, outer| inner.starts_with(outer.as_str()));
     sorted
+}
+
+fn listing(prefix: &str, whole: bool) -> Extent {
+    Extent {
+        sorted: true,
+        whole,
+        ..Extent::of(prefix)
+    }
 }
 
 fn is_conflict(error: &anyhow::Error) -> bool {
@@ -107,12 +113,18 @@ impl Copy<'_> {
             if due.is_empty() {
                 break;
             }
-            let is_due = |key: &str| due.iter().any(|prefix| key.starts_with(prefix));
-            block_in_place(|| self.draft.remove(is_due))?;
-            whole.retain(|prefix| !is_due(prefix));
+            self.remove(&due)?;
+            whole.retain(|inner| !due.iter().any(|outer| inner.starts_with(outer)));
             let mut interrupted = Vec::new();
             for prefix in due {
-                match self.read_whole(&prefix).await {
+                let stalled = self.cluster.await_change_sets(&prefix).await?;
+                self.missing.extend(stalled.as_ref().map(|set| {
+                    format!(
+                        "it has a part of {}, which has stalled; see `ringmaster doctor`",
+                        title(set)
+                    )
+                }));
+                match self.read(listing(&prefix, stalled.is_none())).await {
                     Ok(()) => whole.push(prefix),
                     Err(error) if is_conflict(&error) => interrupted.push(prefix),
                     Err(error) => return Err(error),
@@ -126,27 +138,21 @@ impl Copy<'_> {
             });
             due = outermost(wider.into_iter().chain(interrupted));
         }
-        if let Some(prefix) = due.first() {
-            bail!(
-                "deploys have changed the prefix {prefix:?} during each of {ROUNDS_MAX} reads; pause them, and repeat the backup"
-            );
+        if !due.is_empty() {
+            self.remove(&due)?;
+        }
+        for prefix in due {
+            self.missing.push(format!(
+                "it may have a part of a deploy of {prefix:?}, because deploys have interrupted {ROUNDS_MAX} reads; \
+                 pause them, or omit --rate"
+            ));
+            self.read(listing(&prefix, false)).await?;
         }
         Ok(())
     }
 
-    async fn read_whole(&mut self, prefix: &str) -> anyhow::Result<()> {
-        let stalled = self.cluster.await_change_sets(prefix).await?;
-        if let Some(set) = &stalled {
-            (self.notice)(&format!(
-                "warning: {} has stalled, so the backup has the same part of it as the cluster; see `ringmaster doctor`",
-                title(set)
-            ));
-        }
-        let extent = Extent {
-            sorted: true,
-            whole: stalled.is_none(),
-            ..Extent::of(prefix)
-        };
-        self.read(extent).await
+    fn remove(&mut self, prefixes: &[String]) -> anyhow::Result<()> {
+        let is_removed = |key: &str| prefixes.iter().any(|prefix| key.starts_with(prefix));
+        block_in_place(|| self.draft.remove(is_removed))
     }
 }
