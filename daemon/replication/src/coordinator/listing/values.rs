@@ -1,6 +1,6 @@
 //! Completes a page with the records of its keys, and ends it at its size limit.
 //!
-//! The queries have returned the [settled](super::join) records. Each other key gets a quorum read.
+//! The queries have returned the [settled](mod@super::join) records. Each other key gets a quorum read.
 
 use std::sync::Arc;
 
