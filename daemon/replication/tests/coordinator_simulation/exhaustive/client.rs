@@ -369,6 +369,7 @@ impl Turn<'_> {
             }
             Op::Renew(When::Always, _) => request.condition = Condition::Present,
             Op::Put(when @ (When::Present | When::PresentAsSibling))
+            | Op::Update(when @ When::Present)
             | Op::Delete(when @ When::Present) => {
                 (request.condition, requires) = (Condition::Present, Requires::Present);
                 request.context = (when == When::PresentAsSibling).then(VersionVector::default);
