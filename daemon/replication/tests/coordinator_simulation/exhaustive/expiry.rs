@@ -72,12 +72,6 @@ fn an_update_that_keeps_the_deadline_undoes_no_renewal() {
 }
 
 #[test]
-fn an_update_keeps_no_deadline_that_has_passed() {
-    let scenario = expiring(Register).client(3, &[Op::Update(Present)]).at(DUE);
-    needs(&["conditions-look"], scenario.in_every_order());
-}
-
-#[test]
 fn a_value_is_replaced_or_expires_but_not_both() {
     let scenario = expiring(Register)
         .client(2, &[REPLACE])
@@ -132,6 +126,7 @@ fn conditions_and_renewals_find_no_due_value() {
     for (op, outcome) in [
         (RENEW, Outcome::Refused),
         (RELEASE, Outcome::Refused),
+        (Op::Update(Present), Outcome::Refused),
         (TAKE, Outcome::Acknowledged),
     ] {
         let scenario = expiring(Register).client(6, &[op]).at(DUE).in_every_order();
