@@ -215,6 +215,6 @@ async fn the_lock_of_a_killed_holder_stays_until_it_is_deleted() {
     cluster.nodes[1].kill9();
     cluster.nodes[2].kill9();
     let late = ringmaster(&all, &["lock", "a b", "--timeout", "1", "--", "true"]).await;
-    assert_eq!(late.code, Some(4), "{late:?}");
+    assert_eq!(late.code, Some(3), "{late:?}");
     assert!(!late.err.contains("still locked"), "{late:?}");
 }

@@ -97,9 +97,9 @@ async fn an_older_copy_of_the_directory_brings_no_revoked_token_back() {
     site.expect("ringmaster deploy --dir older", 4, &why).await;
     assert_eq!(site.accepting("shop").await, NONE);
 
-    // pipelines install from unchanged copies, so that stays allowed; the next deploy notices it
-    site.ok("ringmaster install older/nodes/node-3 --root 127.0.0.3")
-        .await;
+    let install = "ringmaster install older/nodes/node-3 --root 127.0.0.3";
+    site.expect(install, 4, &["lacks their changes"]).await;
+    site.ok(&format!("{install} --overwrite")).await;
     site.expect("ringmaster deploy", 4, &["has updated node-3,"])
         .await;
     site.expect("ringmaster deploy --overwrite", 0, &["tokens.toml.old"])

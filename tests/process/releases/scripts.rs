@@ -118,7 +118,7 @@ const SCRIPTS: &[Script] = &[
             quiet ringmaster backup saved --keep 1
             ls saved | grep -c Z
             quiet ringmaster del 9
-            quiet ringmaster restore saved --overwrite --yes",
+            quiet ringmaster restore saved/$(ls saved | tail -1) --overwrite --yes",
         result: "exit 1 3 6=1 7=1 8=1 9=1",
     },
     Script {
