@@ -43,6 +43,11 @@ async fn write(cluster: &Cluster, node: usize, key: usize) {
 
 async fn keys_are_counted(cluster: &Cluster, console: &mut Terminal) {
     eventually("each store counts its keys", GENEROUS, async || {
+        // the hints of two nodes may write the canary of a restart, and then delete it
+        for api in cluster.apis() {
+            let hints = api.status().await?.storage.hints_owed;
+            holds(hints.values().all(|n| *n == 0), format!("{hints:?}"))?;
+        }
         for api in cluster.apis() {
             let (storage, gauge) = (
                 api.status().await?.storage,
