@@ -1,6 +1,6 @@
 //! Copies all keys of a cluster into a backup, with all of each change set or nothing of it.
 //!
-//! The partitions are read one after the other. Then the prefixes that were deployed meanwhile are read again, each as a whole.
+//! The partitions are read one after the other. Then the prefixes that were deployed during that time are read again, each as a whole.
 //! If that is impossible, the backup counts as incomplete, so that it displaces no other one.
 
 use std::{

@@ -133,7 +133,7 @@ impl Cluster {
             && let Some(set) = self.change_sets_since(&earlier).await?.first()
         {
             bail!(
-                "a deploy of {:?} has changed keys meanwhile; repeat this when it has ended, or use `ringmaster backup`",
+                "a deploy of {:?} has changed keys during this read; repeat this when it has ended, or use `ringmaster backup`",
                 set.prefix
             );
         }
