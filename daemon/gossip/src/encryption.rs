@@ -320,16 +320,20 @@ impl Encryption {
     pub fn change(&self, change: KeyringChange) -> Result<bool, KeyringChangeError> {
         let _one_at_a_time = self.shared.changing.lock();
         let mut ring = (*self.ring()).clone();
+        let is_removal = matches!(change, KeyringChange::Remove(_));
         let changed = match change {
             KeyringChange::Install(key) => ring.install(key)?,
             KeyringChange::Use(name) => ring.make_primary(name)?,
             KeyringChange::Remove(name) => ring.remove(name)?,
         };
         if changed {
+            let primary = ring.primary().fingerprint();
             if let Some(keeping) = &self.shared.keeping {
+                if is_removal {
+                    keeping.ensure_configured(primary)?;
+                }
                 keeping.keep(&ring)?;
             }
-            let primary = ring.primary().fingerprint();
             let mut state = self.shared.state.lock();
             state.others.remove_key(primary);
             state.ring = Arc::new(ring);

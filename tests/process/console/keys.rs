@@ -125,6 +125,24 @@ async fn keys_are_rotated_without_downtime() {
     assert_eq!(outcome(&installed, "node-1"), "already");
     assert_eq!(outcome(&installed, "node-3"), "done");
     keys(&all, &["use", name], 0).await;
+
+    // the keys survive a restart, although the configured file still has the old one
+    assert!(cluster.nodes[1].stop().await.success());
+    let kept = cluster.data_dir(1).join("keyring");
+    let mode = std::fs::metadata(&kept).expect("kept").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    cluster.run(1, &seed).await;
+    cluster.agree().await;
+    let both = keys(&all, &["list"], 0).await;
+
+    let refused = ringmaster(&all, &["keyring", "remove", &old_name]).await;
+    let why = format!("{} does not begin with the primary key", text(&old_file));
+    assert!(
+        refused.code == Some(1) && refused.out.contains(&why),
+        "{refused:?}"
+    );
+    assert_eq!(keys(&all, &["list"], 0).await["nodes"], both["nodes"]);
+    std::fs::copy(&new_file, &old_file).expect("copied");
     keys(&all, &["remove", &old_name], 0).await;
     let listed = keys(&all, &["list"], 0).await;
     for node in listed["nodes"].as_array().expect("a list") {
@@ -135,12 +153,9 @@ async fn keys_are_rotated_without_downtime() {
         .await;
     cluster.agree().await;
 
-    // the keys survive a restart, although the configured file still has the old one
+    // the configured file suffices to rejoin
     assert!(cluster.nodes[1].stop().await.success());
-    let kept = cluster.data_dir(1).join("keyring");
-    let mode = std::fs::metadata(&kept).expect("kept").permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
-    let seed = cluster.seed(0);
+    std::fs::remove_file(&kept).expect("removed");
     cluster.run(1, &seed).await;
     cluster.agree().await;
     keys(&all, &["list"], 0).await;

@@ -50,7 +50,8 @@ async fn a_node_that_misses_a_rotation_returns_with_the_new_keyring_file() {
     }
 
     for line in commands(fenced(PAGE, "Rotate keys", "sh")[0]) {
-        if line.starts_with("sleep") {
+        // these nodes share one keyring file
+        if line.starts_with("sleep") || line.starts_with("ringmaster deploy") {
             continue;
         }
         // the page says to go on after exit 1 if a node is down, and to repeat a step that is refused

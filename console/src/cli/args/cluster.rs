@@ -26,7 +26,7 @@ pub enum KeyringVerb {
     },
     /// Encrypt gossip with this key on every node; all nodes must have it installed
     Use(KeyArgs),
-    /// Remove this key from every node; no node may still encrypt with it
+    /// Remove this key from every node; no node may still encrypt with it, and each keyring file must begin with the primary key
     Remove(KeyArgs),
 }
 

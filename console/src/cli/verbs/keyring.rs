@@ -102,9 +102,7 @@ fn outcomes(changed: &KeysChanged) -> Vec<String> {
         .left("", |node| node.message.as_deref().unwrap_or_default());
     lines.extend(table.lines());
     if !changed.complete {
-        lines.push(
-            "not applied on all nodes: repeat the command when the others respond".to_owned(),
-        );
+        lines.push("not applied on all nodes: fix the cause, and repeat the command".to_owned());
     }
     lines
 }

@@ -3,7 +3,8 @@
 //! One base64 key a line, the primary first; `#` begins a comment. Both files must be private
 //! ([`secret::is_private`]). The copy records the fingerprints of the operator's file. It is used
 //! until the operator puts other keys into that file; then the file is used. A change is on disk
-//! before it takes effect.
+//! before it takes effect. A node without its data directory has only the operator's file, so no
+//! key is removed until that file begins with the primary.
 
 use std::{
     fmt::Write as _,
@@ -53,13 +54,20 @@ pub enum KeyringFileError {
     Empty { file: PathBuf },
     #[error("the keyring {} cannot be written: {why}", file.display())]
     Write { file: PathBuf, why: io::Error },
+    #[error(
+        "{} does not begin with the primary key {primary}, so this node could not rejoin after losing its data directory: put that key into the file (`ringmaster deploy` installs ring/keyring)",
+        file.display()
+    )]
+    Outdated { file: PathBuf, primary: Fingerprint },
 }
 
 /// Where keyring changes of this node are saved.
 #[derive(Debug, Clone)]
 pub struct KeyringStore {
     dir: PathBuf,
-    /// The fingerprints of the operator's file, if there is one.
+    /// The operator's file, if there is one.
+    given_path: Option<PathBuf>,
+    /// The fingerprints in that file when the node started.
     given: Vec<Fingerprint>,
 }
 
@@ -84,11 +92,13 @@ pub fn load(
     given: Option<&Path>,
     data_dir: &Path,
 ) -> Result<Option<(Keyring, KeyringStore)>, KeyringFileError> {
+    let given_path = given.map(Path::to_owned);
     let given = given.map(read).transpose()?.map(|read| read.ring);
     let path = data_dir.join(SAVED_NAME);
     let saved = read_saved(data_dir)?;
     let mut keeping = KeyringStore {
         dir: data_dir.to_owned(),
+        given_path,
         given: given
             .as_ref()
             .map(Keyring::fingerprints)
@@ -130,7 +140,19 @@ impl KeyringStore {
     pub fn in_dir(dir: &Path) -> Self {
         Self {
             dir: dir.to_owned(),
+            given_path: None,
             given: vec![],
+        }
+    }
+
+    /// Fails unless a start with only the operator's file would encrypt with this key.
+    pub fn ensure_configured(&self, primary: Fingerprint) -> Result<(), KeyringFileError> {
+        match &self.given_path {
+            Some(file) if read(file)?.ring.primary().fingerprint() != primary => {
+                let file = file.clone();
+                Err(KeyringFileError::Outdated { file, primary })
+            }
+            _ => Ok(()),
         }
     }
 
