@@ -57,6 +57,8 @@ pub struct StoreStats {
     pub keys: u64,
     /// Keys with a value that has a deadline.
     pub expiring_keys: u64,
+    /// Conditional writes that this replica has accepted, and whose outcome it does not know yet.
+    pub open_proposals: u64,
     pub tombstones: u64,
     /// Tombstones removed by GC since the start.
     pub tombstones_forgotten: u64,

@@ -474,6 +474,7 @@ impl Core {
         StoreStats {
             keys: self.visible_keys_in().fold(0, u64::wrapping_add),
             expiring_keys: self.expiring_in.iter().map(get).fold(0, u64::wrapping_add),
+            open_proposals: self.proposals.count() as u64,
             tombstones: get(&self.tombstones),
             tombstones_forgotten: get(&self.forgotten),
             data_bytes: get(&self.log_bytes) + size.table,

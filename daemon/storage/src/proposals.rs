@@ -51,6 +51,10 @@ pub(super) struct Proposals {
 }
 
 impl Proposals {
+    pub(super) fn count(&self) -> usize {
+        self.len.load(Ordering::Acquire)
+    }
+
     fn insert(&self, partition: PartitionId, key: &Key, ballot: WriteBallot) {
         let entry = Entry {
             partition,
@@ -307,7 +311,7 @@ impl Store {
         wanted: impl Fn(PartitionId, &Key, Instant) -> bool,
     ) -> Vec<Key> {
         let proposals = &self.inner.core.proposals;
-        if proposals.len.load(Ordering::Acquire) == 0 {
+        if proposals.count() == 0 {
             return Vec::new();
         }
         let open = proposals.open.lock();

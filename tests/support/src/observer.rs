@@ -326,6 +326,8 @@ async fn node_end(node: &str, api: &Api) -> anyhow::Result<NodeState> {
     let status = api.status().await?;
     let members = api.members().await?;
     let ring = api.ring().await?;
+    // the previous release lacks this metric
+    let open_proposals = api.metric_sum("ringd_storage_open_proposals").await;
     Ok(NodeState {
         node: node.to_owned(),
         cluster: status.cluster.cluster_id,
@@ -333,6 +335,7 @@ async fn node_end(node: &str, api: &Api) -> anyhow::Result<NodeState> {
         ring_digest: ring.digest,
         membership_digest: members.membership_digest,
         changing: ring.transition.is_some(),
+        has_open_proposals: open_proposals.is_ok_and(|count| count > 0.0),
     })
 }
 

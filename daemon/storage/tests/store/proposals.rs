@@ -55,6 +55,7 @@ async fn proposals_outlast_a_crash_until_a_record_decides_them() {
         assert_eq!(store.stats().keys, 0);
     }
     assert_eq!(store.open_proposals(9, |_, _, _| true).len(), 2);
+    assert_eq!(store.stats().open_proposals, 2);
 
     let plain = record("b", 1, 1, 10);
     store.merge(small.clone(), plain).await.expect("merged");

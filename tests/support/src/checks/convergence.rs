@@ -1,5 +1,5 @@
 //! K5: without writes, all replicas of a key become equal, all nodes read the same, and they agree
-//! on the members and on a ring without a running change.
+//! on the members and on a ring without a running change. No conditional write stays undecided.
 
 use super::{
     ended::{FinalState, KeyState, NodeState},
@@ -63,6 +63,9 @@ fn disagree(a: &NodeState, b: &NodeState) -> Option<String> {
     if let Some(node) = [a, b].into_iter().find(|n| n.changing) {
         return Some(format!("{} has a running ring change", node.node));
     }
+    if let Some(node) = [a, b].into_iter().find(|n| n.has_open_proposals) {
+        return Some(format!("{} has an open proposal", node.node));
+    }
     let view = |n: &NodeState| {
         let ring = (n.ring_epoch, n.ring_digest.clone());
         (n.cluster.clone(), ring, n.membership_digest.clone())
@@ -105,11 +108,12 @@ mod tests {
             breaks(end.keys.get_mut(KEY).expect("the key"));
             assert!(violated(&end), "{what}");
         }
-        let views: [Breaks<NodeState>; 4] = [
+        let views: [Breaks<NodeState>; 5] = [
             ("another ring", |n| n.ring_digest = "other".into()),
             ("another epoch", |n| n.ring_epoch = 9),
             ("other members", |n| n.membership_digest = "other".into()),
             ("a running ring change", |n| n.changing = true),
+            ("an open proposal", |n| n.has_open_proposals = true),
         ];
         for (what, breaks) in views {
             let mut end = good.clone();

@@ -38,6 +38,8 @@ pub struct NodeState {
     pub membership_digest: String,
     /// A ring change is running.
     pub changing: bool,
+    /// A conditional write may still take effect.
+    pub has_open_proposals: bool,
 }
 
 impl FinalState {

@@ -138,6 +138,7 @@ pub fn final_state(values: &[u64], known: Clock) -> FinalState {
         ring_digest: "r".into(),
         membership_digest: "m".into(),
         changing: false,
+        has_open_proposals: false,
     });
     FinalState {
         keys: [(KEY.to_owned(), key)].into(),

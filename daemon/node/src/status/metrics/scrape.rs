@@ -172,6 +172,7 @@ impl Scrape {
         rows.gauges(&[
             ("storage_keys", "Keys with a value on this node", store.keys),
             ("storage_tombstones", "Tombstones on this node", store.tombstones),
+            ("storage_open_proposals", "Conditional writes that this replica has accepted, and that are not decided yet", store.open_proposals),
             ("storage_cache_limit_bytes", "Limit of the page cache of the table", store.cache_bytes),
             ("storage_disk_bytes", "Bytes on disk", store.bytes_on_disk),
             ("storage_disk_free_bytes", "Free space on the disk of the data directory", store.disk_free_bytes.unwrap_or(0)),
