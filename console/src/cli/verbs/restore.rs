@@ -269,10 +269,14 @@ fn skipped(plan: &Plan) -> &'static str {
 
 /// Belongs before the first change, because the command matters most after a failure.
 pub(super) fn report_undo(client: &Client, undo: &Path) {
+    report!("{}", undo_advice(client, undo));
+}
+
+pub(super) fn undo_advice(client: &Client, undo: &Path) -> String {
     let undo = format::shell_word(&undo.to_string_lossy());
     let endpoints = format::shell_word(&client.endpoints().join(","));
     let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
-    report!("to go back: ringmaster restore {undo} --overwrite --yes {flags}");
+    format!("to go back: ringmaster restore {undo} --overwrite --yes {flags}")
 }
 
 pub(super) fn report_locks(locks: &BTreeSet<String>, verb: &str) {

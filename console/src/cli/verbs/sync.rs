@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::{
     history::undo_command,
-    restore::{named, report_locks, report_refused, report_undo},
+    restore::{named, report_locks, report_refused, undo_advice},
 };
 use crate::{
     cli::{
@@ -115,7 +115,7 @@ async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
 async fn apply(
     client: &Client,
     syncer: &Syncer,
-    draft: Draft,
+    mut draft: Draft,
     undo_dir: &Path,
     args: &SyncArgs,
 ) -> anyhow::Result<Exit> {
@@ -128,7 +128,7 @@ async fn apply(
     warn_of_expiring(&prepared.plan);
     let undo = prepared.undo.as_ref().map(|undo| undo.path.clone());
     if let Some(undo) = &undo {
-        report_undo(client, undo);
+        draft.set_undo_advice(undo_advice(client, undo));
     }
     let (done, set) = prepared.apply(draft).await?;
     let mut counts = vec![

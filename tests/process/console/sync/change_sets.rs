@@ -214,6 +214,7 @@ async fn of_two_pipelines_with_nested_prefixes_only_one_commits() {
         outer.code == Some(4) && outer.err.contains("has committed first"),
         "{outer:?}"
     );
+    assert!(!outer.err.contains("to go back"), "{outer:?}");
     assert_eq!(site.run(VALUES).await, "config/web/a\t2\n");
 }
 

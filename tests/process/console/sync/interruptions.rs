@@ -59,6 +59,11 @@ async fn an_interrupted_sync_changes_all_keys_or_none() {
             first.code == Some(130) && first.err.contains(state),
             "{first:?}"
         );
+        assert_eq!(
+            first.err.contains("to go back"),
+            state == "may have been committed",
+            "{first:?}"
+        );
         assert_eq!(export("to/").await, before, "{start} {passing}");
     }
     let second = site.exits(0, SYNC).await;

@@ -43,6 +43,8 @@ pub struct Draft {
     set: ChangeSet,
     parts: Cell<u32>,
     known: Known,
+    /// Reported once the change set may have taken effect.
+    undo_advice: Option<String>,
     observer: Observer,
 }
 
@@ -64,8 +66,20 @@ impl Draft {
             client,
             parts: Cell::new(0),
             known: Known::Uncommitted,
+            undo_advice: None,
             observer,
         })
+    }
+
+    /// A refused change set withholds this advice, which would undo the one that has committed instead.
+    pub fn set_undo_advice(&mut self, advice: String) {
+        self.undo_advice = Some(advice);
+    }
+
+    fn report_undo_advice(&mut self) {
+        if let Some(advice) = self.undo_advice.take() {
+            (self.observer.notice)(&advice);
+        }
     }
 
     /// Each key may be in the plan once. This changes none of them.
@@ -148,6 +162,7 @@ impl Draft {
                 Ok(set) => set,
             };
             self.known = Known::Committed;
+            self.report_undo_advice();
             let done = set.counts.written() + set.counts.skipped;
             if set.state != ChangeSetState::Applying {
                 self.known = Known::Reported;
@@ -174,6 +189,9 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
+        if self.known == Known::Unknown {
+            self.report_undo_advice();
+        }
         let title = title(&self.set);
         let look = format!(
             "`ringmaster history --change-set {}` shows its state",
