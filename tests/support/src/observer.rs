@@ -20,6 +20,7 @@ use ringmaster_shared::{
     id::ClusterId,
     json_text::JsonText,
     key::Key,
+    release,
     version::VersionVector,
 };
 use serde_json::{Value, json};
@@ -327,7 +328,8 @@ async fn node_end(node: &str, api: &Api) -> anyhow::Result<NodeState> {
     let members = api.members().await?;
     let ring = api.ring().await?;
     // the previous release lacks this metric
-    let open_proposals = api.metric_sum("ringd_storage_open_proposals").await;
+    let has_open_proposals = status.node.version == release::CURRENT
+        && api.metric_sum("ringd_storage_open_proposals").await? > 0.0;
     Ok(NodeState {
         node: node.to_owned(),
         cluster: status.cluster.cluster_id,
@@ -335,7 +337,7 @@ async fn node_end(node: &str, api: &Api) -> anyhow::Result<NodeState> {
         ring_digest: ring.digest,
         membership_digest: members.membership_digest,
         changing: ring.transition.is_some(),
-        has_open_proposals: open_proposals.is_ok_and(|count| count > 0.0),
+        has_open_proposals,
     })
 }
 
