@@ -87,6 +87,9 @@ pub struct RevertArgs {
     /// Undo the latest change set of the client with this token, name or address
     #[arg(long, value_name = "NAME", conflicts_with_all = ["before", "to"])]
     pub client: Option<String>,
+    /// Undo a change set although a later one of its prefix is in effect, and may rely on it
+    #[arg(long, conflicts_with_all = ["key", "before", "to", "from", "abort", "apply"])]
+    pub out_of_order: bool,
     /// With --client: undo all its changes from this time on, also those outside change sets
     #[arg(long, value_name = "TIME", requires = "client", conflicts_with_all = ["before", "to"])]
     pub from: Option<Moment>,

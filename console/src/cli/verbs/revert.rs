@@ -42,7 +42,7 @@ pub async fn run(client: &Client, common: &Common, args: &RevertArgs) -> Result<
     if args.abort {
         change_set::abort(client, selector, args).await
     } else if args.yes {
-        change_set::apply(client, selector, args.output.output).await
+        change_set::apply(client, selector, args.out_of_order, args.output.output).await
     } else {
         change_set::preview(client, selector, common, args).await
     }
@@ -69,7 +69,7 @@ async fn apply_file(client: &Client, path: &Path, output: Output) -> Result<Exit
         name: Some(id),
         client: None,
     };
-    let exit = change_set::apply(client, selector, output).await?;
+    let exit = change_set::apply(client, selector, head.out_of_order, output).await?;
     plan::discard_if_temporary(path);
     Ok(exit)
 }

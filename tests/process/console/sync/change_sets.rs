@@ -177,6 +177,59 @@ async fn deploys_of_the_same_keys_are_undone_in_reverse_order_and_can_return() {
 }
 
 #[tokio::test]
+async fn a_deploy_stays_below_a_later_one_of_its_prefix_whatever_that_has_changed() {
+    let revert = "ringmaster revert --change-set second";
+    for later_pools in [&[2][..], &[3, 2]] {
+        let site = Site::start(1).await;
+        site.deploy("first", 1).await;
+        site.write("config/password", "1");
+        site.deploy("second", 2).await;
+        site.write("config/user", "1");
+        for pool in later_pools {
+            site.deploy(&format!("pool-{pool}"), *pool).await;
+        }
+        let deployed = site.run(VALUES).await;
+        site.exits(4, revert).await;
+        site.exits(4, &format!("{revert} --yes")).await;
+        site.run(&format!("{revert} --out-of-order --plan plan"))
+            .await;
+        assert_eq!(site.run(VALUES).await, deployed);
+
+        site.run("ringmaster revert --apply plan").await;
+        assert_eq!(site.run(VALUES).await, "config/pool\t1\nconfig/user\t1\n");
+    }
+}
+
+#[tokio::test]
+async fn a_later_deploy_prevents_only_the_revert_of_keys_in_its_prefix() {
+    let site = Site::start(1).await;
+    site.write("config/web/port", "1");
+    site.deploy("first", 1).await;
+    site.deploy("second", 2).await;
+    site.write("web/port", "2");
+    site.run("ringmaster sync --prefix config/web/ --from-dir web --yes")
+        .await;
+    site.run("ringmaster revert --change-set second --yes")
+        .await;
+
+    let revert = "ringmaster revert --change-set first";
+    let refused = site.exits(4, &format!("{revert} --yes")).await;
+    assert!(
+        !refused.err.contains("  ringmaster revert"),
+        "the unnamed deploy has no plan: {refused:?}"
+    );
+    assert_eq!(
+        site.run(VALUES).await,
+        "config/pool\t1\nconfig/web/port\t2\n"
+    );
+    let plan = site.exits(0, &format!("{revert} --out-of-order")).await;
+    assert!(plan.out.contains("skip 1 key"), "{plan:?}");
+    let (_, apply) = plan.err.split_once("to apply it: ").expect("a command");
+    site.run(apply.trim()).await;
+    assert_eq!(site.run(VALUES).await, "config/web/port\t2\n");
+}
+
+#[tokio::test]
 async fn the_rollback_of_one_project_spares_the_deploy_of_another() {
     let site = Site::start(1).await;
     site.deploy("41", 1).await;
@@ -529,17 +582,17 @@ async fn a_token_reaches_only_the_change_sets_of_its_prefixes() {
 #[tokio::test]
 async fn the_dashboard_lists_the_deploys_and_undoes_the_selected_one() {
     let site = Site::start(1).await;
-    site.write("config/other", "1");
     site.deploy("first", 1).await;
     site.deploy("bad", 2).await;
-    site.write("config/other", "3");
-    site.deploy("later", 2).await;
+    site.write("web/port", "3");
+    site.run("ringmaster sync --prefix config/web/ --from-dir web --yes --change-set later")
+        .await;
     let all = endpoints(&site.cluster);
     let mut console = open(&all);
     console.wait_for("the cluster", LONG, |screen| is_well(screen, 1));
     console.press(":history config/\r");
     console.wait_for("the latest", LONG, |screen| {
-        screen.contains("Change sets of config/") && screen.contains("replace config/other")
+        screen.contains("Change sets of config/") && screen.contains("config/web/port")
     });
     console.press("j");
     console.wait_for("the difference", LONG, |screen| {
@@ -560,7 +613,7 @@ async fn the_dashboard_lists_the_deploys_and_undoes_the_selected_one() {
         screen.contains("revert of bad") && screen.contains("reverted")
     });
     let values = ringmaster(&all, &["list", "--values"]).await.out;
-    assert_eq!(values, "config/other\t3\nconfig/pool\t1\n");
+    assert_eq!(values, "config/pool\t1\nconfig/web/port\t3\n");
     console.press("q");
     quits(&mut console);
 }

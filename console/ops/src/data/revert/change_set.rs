@@ -1,6 +1,6 @@
 //! Undoes one change set by its plan: each key that still has the new value gets the old one again.
 //!
-//! If a later deploy may have changed one of those keys, the result would be a state that no deploy had, so it is refused.
+//! A later deploy may rely on any key of its prefix, also on one that it has not changed. So deploys are undone in reverse order.
 
 use std::{fmt, pin::pin};
 
@@ -55,7 +55,7 @@ impl fmt::Display for Overtaken {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         write!(
             f,
-            "{:?} has changed again, and a later change set of its prefix is in effect",
+            "a later change set is in effect, and may rely on {:?}",
             self.key
         )
     }
@@ -68,6 +68,8 @@ pub struct Undo<'a> {
     pub set: &'a ChangeSet,
     /// The cluster's time.
     pub now: Timestamp,
+    /// The operator knows that no later deploy relies on it.
+    pub out_of_order: bool,
     pub observer: Observer,
 }
 
@@ -118,7 +120,11 @@ impl Undo<'_> {
             None,
             LIST_PAGE_MAX,
         );
-        let later = choice::later(all.await?.change_sets, &self.set.id);
+        let later = if self.out_of_order {
+            Vec::new()
+        } else {
+            choice::later(all.await?.change_sets, &self.set.id)
+        };
         let parts = change_sets::plan(self.cluster.patient(), self.set);
         let parts = parts.map_err(change_sets::refusal);
         let reads = parts.map_ok(|entries| async {
@@ -146,7 +152,13 @@ impl Undo<'_> {
             Found::Unreadable(why) => bail!("cannot read {key:?}: {why}"),
         };
         let [before, after] = [old.clone(), new].map(|value| value.map(change_sets::value));
-        let (count, new) = match verdict(before.as_ref(), after.as_ref(), &found, self.now) {
+        let verdict = verdict(before.as_ref(), after.as_ref(), &found, self.now);
+        let later = later.iter().filter(|set| key.starts_with(&set.prefix));
+        if verdict != Verdict::Equal && later.clone().next().is_some() {
+            let later = later.cloned().collect();
+            bail!(Overtaken { key, later });
+        }
+        let (count, new) = match verdict {
             Verdict::Restore => (&mut preview.restore, old),
             Verdict::Delete => (&mut preview.delete, None),
             Verdict::Equal => {
@@ -154,11 +166,6 @@ impl Undo<'_> {
                 return Ok(None);
             }
             Verdict::ChangedLater => {
-                let later = later.iter().filter(|set| key.starts_with(&set.prefix));
-                let later: Vec<ChangeSet> = later.cloned().collect();
-                if !later.is_empty() {
-                    bail!(Overtaken { key, later });
-                }
                 preview
                     .skipped
                     .entry(Skip::ChangedLater)

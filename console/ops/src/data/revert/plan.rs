@@ -47,6 +47,9 @@ pub struct Head {
     /// The ID of the change set that it undoes. The cluster has that one's plan, so this one has no steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change_set: Option<String>,
+    /// Later change sets do not prevent that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub out_of_order: bool,
 }
 
 /// The last line.
@@ -75,12 +78,14 @@ pub fn write_for_change_set(
     plan: &File,
     cluster: &ClusterId,
     set: &ChangeSet,
+    out_of_order: bool,
 ) -> anyhow::Result<()> {
     let head = Head {
         cluster_id: cluster.to_string(),
         to: set.began_at,
         prefix: None,
         change_set: Some(set.id.clone()),
+        out_of_order,
     };
     Line::Revert(head).write(plan)?;
     Line::End(Summary::default()).write(plan)

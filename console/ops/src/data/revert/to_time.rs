@@ -84,6 +84,7 @@ pub async fn preview(
         to: wanted.to,
         prefix: matches!(wanted.keys, Keys::Prefix(_)).then(|| wanted.keys.prefix().to_owned()),
         change_set: None,
+        out_of_order: false,
     };
     Line::Revert(head).write(&mut out)?;
     let (mut preview, mut query) = (

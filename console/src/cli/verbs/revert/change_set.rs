@@ -61,7 +61,7 @@ pub async fn preview(
     }
     let mut preview = Preview::default();
     if is_in_effect {
-        let undo = undo(client, &cluster, &set).await?;
+        let undo = undo(client, &cluster, &set, args.out_of_order).await?;
         preview = undo
             .preview()
             .await
@@ -72,7 +72,7 @@ pub async fn preview(
         ));
     }
     let file = PlanFile::create(common, args)?;
-    plan::write_for_change_set(file.file.as_file(), &id, &set)?;
+    plan::write_for_change_set(file.file.as_file(), &id, &set, args.out_of_order)?;
     let path = file.save(!common.dry_run && output == Output::Json && preview.steps() > 0)?;
     output.json(&Document {
         preview: Some(&preview),
@@ -81,14 +81,21 @@ pub async fn preview(
         applied: None,
     })?;
     if preview.steps() > 0 {
-        report_only_a_plan(&undo_command(client, &set));
+        let mut arguments = vec!["--change-set".to_owned(), set.id.clone()];
+        arguments.extend(args.out_of_order.then(|| "--out-of-order".to_owned()));
+        report_only_a_plan(&revert_command(client, arguments, Some("--yes")));
     } else if is_in_effect {
         report!("the plan changes no key");
     }
     Ok(exit::OK)
 }
 
-pub async fn apply(client: &Client, selector: Selector<'_>, output: Output) -> Result<Exit> {
+pub async fn apply(
+    client: &Client,
+    selector: Selector<'_>,
+    out_of_order: bool,
+    output: Output,
+) -> Result<Exit> {
     let times = &output.times();
     let cluster = Cluster::connect(client, notice)
         .await
@@ -101,7 +108,7 @@ pub async fn apply(client: &Client, selector: Selector<'_>, output: Output) -> R
     let (set, is_in_effect) = chosen(client, selector, selected, times)?;
     let (mut preview, mut applied) = (Preview::default(), Applied::default());
     if is_in_effect {
-        let undo = undo(client, &cluster, &set).await?;
+        let undo = undo(client, &cluster, &set, out_of_order).await?;
         (preview, applied) = undo
             .apply()
             .await
@@ -127,9 +134,15 @@ fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeF
     let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
         return CliError::of_bulk(error);
     };
+    let why = format!(
+        "{overtaken}. Deploy the state that you want, or add --out-of-order if the deploys are independent"
+    );
+    if !overtaken.later.iter().all(|set| set.has_plan) {
+        return CliError::refused(why);
+    }
     let all = overtaken.later.iter().chain([set]);
     CliError::Choose(
-        format!("{overtaken}; deploy the state that you want, or undo these in this order:"),
+        format!("{why}. Or undo these in this order:"),
         all.map(|set| offer(client, set, times)).collect(),
     )
 }
@@ -144,11 +157,17 @@ fn offer(client: &Client, set: &ChangeSet, times: &TimeFormat) -> String {
     )
 }
 
-async fn undo<'a>(client: &Client, cluster: &'a Cluster, set: &'a ChangeSet) -> Result<Undo<'a>> {
+async fn undo<'a>(
+    client: &Client,
+    cluster: &'a Cluster,
+    set: &'a ChangeSet,
+    out_of_order: bool,
+) -> Result<Undo<'a>> {
     Ok(Undo {
         cluster,
         set,
         now: cluster_time(client).await.map_err(of_reading)?,
+        out_of_order,
         observer: OBSERVER,
     })
 }
