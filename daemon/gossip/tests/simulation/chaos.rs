@@ -277,7 +277,7 @@ impl World {
             if self.nodes[seed].hold.is_some() {
                 self.release(seed);
             }
-            self.crash(seed);
+            self.vanish(seed);
         }
         self.counters.seeds_down += 1;
     }

@@ -74,8 +74,9 @@ counters! {
     tcp_probes, tcp_answers, tcp_too_late, tcp_refused, slow_tcp,
     foreign_contacts,
     // faults of nodes
+    /// Of a process together with its host.
     crashes,
-    /// Crashes of processes whose host ran on.
+    /// Of a process whose host ran on.
     kills, stops, leaves, pauses, blocks,
     /// At its old address, after it was down.
     restarts,

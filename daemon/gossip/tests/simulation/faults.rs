@@ -17,7 +17,7 @@ impl World {
     pub fn kill(&mut self, idx: NodeIndex) {
         self.counters.kills += 1;
         let (id, place) = (self.nodes[idx].id.clone(), self.nodes[idx].place);
-        self.crash(idx);
+        self.vanish(idx);
         self.nodes[idx].host_runs = true;
         for by in self.running_nodes() {
             let watched = self.nodes[by].core.members_to_watch();
@@ -41,6 +41,11 @@ impl World {
     /// The process ends together with its host, without any message.
     pub fn crash(&mut self, idx: NodeIndex) {
         self.counters.crashes += 1;
+        self.vanish(idx);
+    }
+
+    /// Ends the process without any message. Each kind of fault that does so has its own counter.
+    pub(super) fn vanish(&mut self, idx: NodeIndex) {
         self.remove_right_pairs(idx);
         self.nodes[idx].condition = Condition::Crashed;
     }

@@ -74,7 +74,7 @@ const LEAST: Counters = Counters {
     tcp_refused: 20,
     slow_tcp: 1983,
     foreign_contacts: 133,
-    crashes: 29,
+    crashes: 12,
     kills: 9,
     stops: 11,
     leaves: 9,
