@@ -42,7 +42,7 @@ public class Check {
     }
 
     static ListResponse list(Integer limit, String cursor) throws ApiException {
-        return data.callList("java/", null, null, null, null, null, limit, cursor, null);
+        return data.callList("java/", null, null, null, null, null, null, null, limit, cursor, null);
     }
 
     public static void main(String[] arguments) throws Exception {
