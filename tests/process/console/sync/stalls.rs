@@ -82,7 +82,8 @@ async fn the_other_nodes_complete_a_deploy_whose_console_and_node_die_or_hang() 
     tokio::join!(complete(false), complete(true));
 }
 
-async fn stall_beside_a_registry(length: Duration) {
+/// `ending` is in the error of the `sync`, which waits for a minute.
+async fn stall_beside_a_registry(length: Duration, ending: &str) {
     let (site, client) = Site::stalling(1).await;
     let mut watch = client.watch_prefix("config/").await.expect("it begins");
     let mut map = client.live_map::<u32>("config/").await.expect("loaded");
@@ -157,7 +158,7 @@ async fn stall_beside_a_registry(length: Duration) {
     site.run(&format!("kill -CONT {console}")).await;
     let ended = wait(deploy).await;
     assert!(
-        ended.code == Some(1) && ended.err.contains("ended incomplete"),
+        ended.code == Some(1) && ended.err.contains(ending),
         "{ended:?}"
     );
     assert_eq!(
@@ -169,11 +170,11 @@ async fn stall_beside_a_registry(length: Duration) {
 
 #[tokio::test]
 async fn a_stalled_deploy_holds_up_only_its_keys_and_an_operator_can_end_it() {
-    stall_beside_a_registry(Duration::ZERO).await;
+    stall_beside_a_registry(Duration::ZERO, "ended incomplete").await;
 }
 
 #[tokio::test]
 #[ignore = "takes a minute"]
 async fn long_run_a_stall_of_a_minute_makes_no_watch_stale() {
-    stall_beside_a_registry(Duration::from_secs(60)).await;
+    stall_beside_a_registry(Duration::from_secs(60), "no progress for 60 s").await;
 }
