@@ -1,5 +1,7 @@
 //! `/api/v1/change-sets`: changes of many keys of a prefix that take effect together, or not at all.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -78,6 +80,28 @@ pub struct ChangeSet {
     pub reverted_by: Option<String>,
 }
 
+impl ChangeSet {
+    /// Whether it may have changed keys, and no revert has undone that.
+    pub fn is_in_effect(&self) -> bool {
+        match self.state {
+            ChangeSetState::Applying | ChangeSetState::Incomplete => true,
+            ChangeSetState::Applied => self.counts.written() > 0,
+            ChangeSetState::Uncommitted | ChangeSetState::Reverted => false,
+        }
+    }
+}
+
+/// Of `sets`, which have the latest first, those in effect that follow the one with this ID.
+/// A revert does not count if its target follows it too.
+pub fn later(mut sets: Vec<ChangeSet>, id: &str) -> Vec<ChangeSet> {
+    sets.truncate(sets.iter().take_while(|set| set.id != id).count());
+    let ids: BTreeSet<String> = sets.iter().map(|set| set.id.clone()).collect();
+    sets.retain(|set| {
+        set.is_in_effect() && !set.reverts.as_ref().is_some_and(|id| ids.contains(id))
+    });
+    sets
+}
+
 /// What a change set has done so far. Nodes also store this.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyCounts {
@@ -148,6 +172,8 @@ pub struct ChangeSetsQuery {
     pub prefix: String,
     /// Only those with this name or ID.
     pub name: Option<String>,
+    /// Only those that are in effect, and [`later`] than the one with this ID.
+    pub after: Option<String>,
     pub limit: Option<usize>,
 }
 
@@ -157,6 +183,9 @@ pub struct ChangeSetsResponse {
     pub change_sets: Vec<ChangeSet>,
     /// There are earlier ones.
     pub more: bool,
+    /// With `after`: a change set of a shorter prefix matches too, which the token may not read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hidden: bool,
 }
 
 /// `POST /api/v1/change-sets/{id}/parts/{part}`.

@@ -21,6 +21,7 @@ impl Node<'_> {
         let parameters = [
             ("prefix", Some(query.prefix.clone())),
             ("name", query.name.clone()),
+            ("after", query.after.clone()),
             ("limit", query.limit.map(|limit| limit.to_string())),
         ];
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));

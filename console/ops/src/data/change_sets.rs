@@ -30,6 +30,7 @@ pub async fn list(
     let query = ChangeSetsQuery {
         prefix: prefix.to_owned(),
         name: name.map(str::to_owned),
+        after: None,
         limit: Some(limit),
     };
     client.read(|node| node.change_sets(&query)).await
@@ -86,15 +87,6 @@ pub fn planned(value: &Value) -> PlannedValue {
         value: text,
         raw,
         expires_at: value.expires_at,
-    }
-}
-
-/// Whether it may have changed keys, and no revert has undone that.
-pub fn is_in_effect(set: &ChangeSet) -> bool {
-    match set.state {
-        ChangeSetState::Applying | ChangeSetState::Incomplete => true,
-        ChangeSetState::Applied => set.counts.written() > 0,
-        ChangeSetState::Uncommitted | ChangeSetState::Reverted => false,
     }
 }
 

@@ -191,8 +191,10 @@ async fn a_deploy_stays_below_a_later_one_of_its_prefix_whatever_that_has_change
         let deployed = site.run(VALUES).await;
         site.exits(4, revert).await;
         site.exits(4, &format!("{revert} --yes")).await;
-        site.run(&format!("{revert} --out-of-order --plan plan"))
+        let plan = site
+            .exits(0, &format!("{revert} --out-of-order --plan plan"))
             .await;
+        assert!(plan.err.contains("--out-of-order --yes"), "{plan:?}");
         assert_eq!(site.run(VALUES).await, deployed);
 
         site.run("ringmaster revert --apply plan").await;
@@ -222,11 +224,30 @@ async fn a_later_deploy_prevents_only_the_revert_of_keys_in_its_prefix() {
         site.run(VALUES).await,
         "config/pool\t1\nconfig/web/port\t2\n"
     );
-    let plan = site.exits(0, &format!("{revert} --out-of-order")).await;
-    assert!(plan.out.contains("skip 1 key"), "{plan:?}");
-    let (_, apply) = plan.err.split_once("to apply it: ").expect("a command");
-    site.run(apply.trim()).await;
-    assert_eq!(site.run(VALUES).await, "config/web/port\t2\n");
+    site.exits(4, &format!("{revert} --out-of-order --yes"))
+        .await;
+}
+
+#[tokio::test]
+async fn a_revert_to_a_time_is_neither_passed_nor_offered_for_an_undo() {
+    let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
+    site.deploy("good", 1).await;
+    site.deploy("bad", 2).await;
+    let began = site.change_sets().await[0]["began_at"].take();
+    site.run(&format!(
+        "ringmaster revert --prefix config/ --to {began} --yes"
+    ))
+    .await;
+    for name in ["bad", "good"] {
+        let refused = site
+            .exits(4, &format!("ringmaster revert --change-set {name} --yes"))
+            .await;
+        assert!(
+            refused.err.contains(", a revert,") && !refused.err.contains("  ringmaster revert"),
+            "{refused:?}"
+        );
+    }
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 }
 
 #[tokio::test]
@@ -577,6 +598,43 @@ async fn a_token_reaches_only_the_change_sets_of_its_prefixes() {
         )
         .await;
     }
+}
+
+#[tokio::test]
+async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
+    let files = AccessFiles::create(1);
+    files.add_token("all", &["--write", "config/"]);
+    files.add_token("web", &["--write", "config/web/"]);
+    let site = Site::of(Cluster::start_secure(1, &files).await);
+    let ca = files.path("certs/ca.crt").display().to_string();
+    let token = |name: &str| files.path(&format!("{name}.token")).display().to_string();
+    let by = |name: &str, line: &str| {
+        format!(
+            "RINGMASTER_CA_FILE={ca} RINGMASTER_TOKEN_FILE={} {line}",
+            token(name)
+        )
+    };
+    site.write("config/web/port", "1");
+    let deploy =
+        "ringmaster sync --prefix config/web/ --from-dir config/web --yes --change-set web";
+    site.run(&by("web", deploy)).await;
+    site.write("config/pool", "1");
+    site.run(&by("all", &format!("{DEPLOY} --change-set secret")))
+        .await;
+
+    let revert = "ringmaster revert --change-set web --yes";
+    let refused = site.exits(4, &by("web", revert)).await;
+    assert!(!refused.err.contains("secret"), "{refused:?}");
+    let probe = format!(
+        "curl -sS --cacert {ca} -H \"Authorization: Bearer $(cat {})\" 'https://{}/api/v1/change-sets?prefix=config/db/&after=none'",
+        token("web"),
+        endpoints(&site.cluster)[0]
+    );
+    assert!(site.run(&probe).await.contains("NOT_ALLOWED"));
+
+    site.run(&by("web", &format!("{revert} --out-of-order")))
+        .await;
+    assert_eq!(site.run(&by("all", VALUES)).await, "config/pool\t1\n");
 }
 
 #[tokio::test]

@@ -23,8 +23,8 @@ impl Cluster {
     async fn committed(&self, prefix: &str) -> Result<Vec<ChangeSet>, ClientError> {
         let query = ChangeSetsQuery {
             prefix: prefix.to_owned(),
-            name: None,
             limit: Some(LIST_PAGE_MAX),
+            ..ChangeSetsQuery::default()
         };
         let mut sets = match self.patient.read(|node| node.change_sets(&query)).await {
             // a cluster with a node of the previous release makes none

@@ -9,11 +9,13 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::history::Skip;
 use ringmaster_shared::api::{
-    change_sets::{BeginRequest, ChangeSet, PlanEntry, PlannedWrite},
+    change_sets::{
+        BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, PlanEntry, PlannedWrite,
+    },
     data::LIST_PAGE_MAX,
 };
 
-use super::{Applied, Preview, choice};
+use super::{Applied, Preview};
 use crate::data::{
     archive::Value,
     bulk::{AT_ONCE, Cluster, Found, Observer},
@@ -49,13 +51,22 @@ fn verdict(old: Option<&Value>, new: Option<&Value>, found: &[Value], now: Times
 pub struct Overtaken {
     pub key: String,
     pub later: Vec<ChangeSet>,
+    /// There is one more, which the token may not read.
+    pub hidden: bool,
+    /// The key has neither the old nor the new value, so the deploys may not be independent.
+    pub has_changed: bool,
 }
 
 impl fmt::Display for Overtaken {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        let verb = if self.has_changed {
+            "have changed"
+        } else {
+            "rely on"
+        };
         write!(
             f,
-            "a later change set is in effect, and may rely on {:?}",
+            "a later change set is in effect, and may {verb} {:?}",
             self.key
         )
     }
@@ -68,7 +79,8 @@ pub struct Undo<'a> {
     pub set: &'a ChangeSet,
     /// The cluster's time.
     pub now: Timestamp,
-    /// The operator knows that no later deploy relies on it.
+    /// The operator knows that no later deploy relies on it. One that has changed its keys still prevents the undo:
+    /// the revert of that one would bring back values of a deploy that counts as reverted.
     pub out_of_order: bool,
     pub observer: Observer,
 }
@@ -114,17 +126,17 @@ impl Undo<'_> {
         &self,
         preview: &mut Preview,
     ) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<PlannedWrite>>>> {
-        let all = change_sets::list(
-            self.cluster.patient(),
-            &self.set.prefix,
-            None,
-            LIST_PAGE_MAX,
-        );
-        let later = if self.out_of_order {
-            Vec::new()
-        } else {
-            choice::later(all.await?.change_sets, &self.set.id)
+        let query = ChangeSetsQuery {
+            prefix: self.set.prefix.clone(),
+            name: None,
+            after: Some(self.set.id.clone()),
+            limit: Some(LIST_PAGE_MAX),
         };
+        let later = self
+            .cluster
+            .patient()
+            .read(|node| node.change_sets(&query))
+            .await?;
         let parts = change_sets::plan(self.cluster.patient(), self.set);
         let parts = parts.map_err(change_sets::refusal);
         let reads = parts.map_ok(|entries| async {
@@ -142,7 +154,7 @@ impl Undo<'_> {
         &self,
         entry: PlanEntry,
         found: Found,
-        later: &[ChangeSet],
+        later: &ChangeSetsResponse,
         preview: &mut Preview,
     ) -> anyhow::Result<Option<PlannedWrite>> {
         let PlanEntry { key, old, new } = entry;
@@ -153,10 +165,19 @@ impl Undo<'_> {
         };
         let [before, after] = [old.clone(), new].map(|value| value.map(change_sets::value));
         let verdict = verdict(before.as_ref(), after.as_ref(), &found, self.now);
-        let later = later.iter().filter(|set| key.starts_with(&set.prefix));
-        if verdict != Verdict::Equal && later.clone().next().is_some() {
-            let later = later.cloned().collect();
-            bail!(Overtaken { key, later });
+        let has_changed = verdict == Verdict::ChangedLater;
+        if has_changed || !self.out_of_order {
+            let (hidden, later) = (later.hidden, later.change_sets.iter());
+            let later = later.filter(|set| key.starts_with(&set.prefix));
+            let later: Vec<ChangeSet> = later.cloned().collect();
+            if hidden || !later.is_empty() {
+                bail!(Overtaken {
+                    key,
+                    later,
+                    hidden,
+                    has_changed
+                });
+            }
         }
         let (count, new) = match verdict {
             Verdict::Restore => (&mut preview.restore, old),

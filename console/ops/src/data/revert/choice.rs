@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 
 use ringmaster_shared::api::{change_sets::ChangeSet, top::ClientId};
 
-use crate::data::change_sets::is_in_effect;
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Choice {
     Undo(ChangeSet),
@@ -29,7 +27,7 @@ pub fn is_named(client: &ClientId, name: &str) -> bool {
 
 fn of(set: &ChangeSet, has_prefix: bool) -> Choice {
     let choice = match set {
-        _ if !is_in_effect(set) => Choice::Nothing,
+        _ if !set.is_in_effect() => Choice::Nothing,
         _ if !has_prefix => Choice::OtherPrefix,
         _ if !set.has_plan => Choice::NoPlan,
         _ => Choice::Undo,
@@ -46,7 +44,7 @@ pub fn several_prefixes(sets: &[ChangeSet]) -> Option<Choice> {
 /// Among the change sets of one name and prefix. Each attempt of a retried job has that name, but usually only one has
 /// changed keys.
 pub fn named(sets: &[ChangeSet], prefix: &str) -> Choice {
-    let in_effect: Vec<&ChangeSet> = sets.iter().filter(|set| is_in_effect(set)).collect();
+    let in_effect: Vec<&ChangeSet> = sets.iter().filter(|set| set.is_in_effect()).collect();
     let reverted = sets.iter().find(|set| set.reverted_by.is_some());
     let choose = |set: &ChangeSet| of(set, set.prefix.starts_with(prefix));
     match in_effect[..] {
@@ -60,7 +58,7 @@ pub fn named(sets: &[ChangeSet], prefix: &str) -> Choice {
 /// undoes the deploy before its own. Reverts do not count, so that a retry changes nothing.
 pub fn latest_position(sets: &[ChangeSet], prefix: &str, client: Option<&str>) -> Option<usize> {
     let is_wanted = |set: &ChangeSet| client.is_none_or(|name| is_named(&set.client, name));
-    let counts = |set: &ChangeSet| !set.is_revert && (set.prefix == prefix || is_in_effect(set));
+    let counts = |set: &ChangeSet| !set.is_revert && (set.prefix == prefix || set.is_in_effect());
     sets.iter().position(|set| counts(set) && is_wanted(set))
 }
 
@@ -69,18 +67,9 @@ pub fn latest(sets: &[ChangeSet], prefix: &str, client: Option<&str>) -> Choice 
     latest.map_or(Choice::Unknown, |set| of(set, set.prefix == prefix))
 }
 
-/// The change sets in effect that follow the one with this ID. A revert does not count if its target follows it too.
-pub fn later(mut sets: Vec<ChangeSet>, id: &str) -> Vec<ChangeSet> {
-    sets.truncate(sets.iter().take_while(|set| set.id != id).count());
-    let ids: BTreeSet<String> = sets.iter().map(|set| set.id.clone()).collect();
-    sets.retain(|set| {
-        is_in_effect(set) && !set.reverts.as_ref().is_some_and(|id| ids.contains(id))
-    });
-    sets
-}
-
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::api::change_sets::later;
     use serde_json::json;
 
     use super::*;

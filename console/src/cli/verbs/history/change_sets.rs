@@ -6,7 +6,7 @@ use futures_util::TryStreamExt;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     data::{
-        change_sets::{self, NO_PLAN, counts_text, is_in_effect, label, title},
+        change_sets::{self, NO_PLAN, counts_text, label, title},
         history::time_text,
         sync::Change,
     },
@@ -93,7 +93,7 @@ async fn print_plan(client: &Client, set: &ChangeSet, args: &HistoryArgs) -> Res
 /// Offers the first of these change sets that a revert can undo.
 pub fn offer_undo<'a>(client: &Client, mut sets: impl Iterator<Item = &'a ChangeSet>) {
     if let Some(set) = sets
-        .find(|set| is_in_effect(set))
+        .find(|set| set.is_in_effect())
         .filter(|set| set.has_plan)
     {
         let kind = if set.is_revert { "the revert in " } else { "" };

@@ -134,10 +134,17 @@ fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeF
     let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
         return CliError::of_bulk(error);
     };
-    let why = format!(
-        "{overtaken}. Deploy the state that you want, or add --out-of-order if the deploys are independent"
-    );
-    if !overtaken.later.iter().all(|set| set.has_plan) {
+    let latest = match overtaken.later.first() {
+        Some(latest) => description(latest, times),
+        None => "one of a shorter prefix, which this token may not read".to_owned(),
+    };
+    let mut why = format!("{overtaken}: {latest}. Deploy the state that you want");
+    if !overtaken.has_changed {
+        why += ", or add --out-of-order if the deploys are independent";
+    }
+    // the undo of a revert would bring back a deploy that was not wanted
+    let can_go_back = |set: &ChangeSet| set.has_plan && !set.is_revert;
+    if overtaken.hidden || !overtaken.later.iter().all(can_go_back) {
         return CliError::refused(why);
     }
     let all = overtaken.later.iter().chain([set]);
@@ -149,10 +156,19 @@ fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeF
 
 fn offer(client: &Client, set: &ChangeSet, times: &TimeFormat) -> String {
     format!(
-        "{}    # {} of {} at {}",
+        "{}    # {}",
         undo_command(client, set),
+        description(set, times)
+    )
+}
+
+fn description(set: &ChangeSet, times: &TimeFormat) -> String {
+    format!(
+        "{}{} of {} by {} at {}",
         title(set),
+        if set.is_revert { ", a revert," } else { "" },
         key_line(&set.prefix),
+        authors_text(std::slice::from_ref(&set.client)),
         time_text(set.began_at, times)
     )
 }

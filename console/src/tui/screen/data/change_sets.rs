@@ -2,7 +2,7 @@
 
 use ringmaster_ops::{
     data::{
-        change_sets::{self, NO_PLAN, is_in_effect, title},
+        change_sets::{self, NO_PLAN, title},
         diff::Mark,
         sync::Change,
     },
@@ -101,7 +101,7 @@ impl SetList {
     /// The arguments of `revert` that undo the selected change set.
     pub fn undo_arguments(&self) -> Result<Vec<String>, String> {
         let set = self.set().ok_or("there is no change set to undo")?;
-        if !is_in_effect(set) {
+        if !set.is_in_effect() {
             return Err(format!(
                 "{} is not in effect, so there is nothing to undo",
                 title(set)

@@ -2,7 +2,7 @@
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::{
-    data::change_sets::{counts_text, is_in_effect, label},
+    data::change_sets::{counts_text, label},
     format,
 };
 use ringmaster_shared::api::change_sets::{ChangeSet, ChangeSetState};
@@ -22,7 +22,7 @@ use crate::tui::{
 pub fn draw(view: &View, list: &SetList, folder: &str, buf: &mut Buffer, area: Rect) {
     let (theme, sets) = (&view.theme, &list.sets);
     let may_undo = |set: &ChangeSet| {
-        is_in_effect(set) && set.has_plan && view.ctx.token_may_write(&set.prefix).is_ok()
+        set.is_in_effect() && set.has_plan && view.ctx.token_may_write(&set.prefix).is_ok()
     };
     let panel = Panel::new(format!("Change sets of {folder}"))
         .focused(true)
@@ -52,7 +52,7 @@ pub fn draw(view: &View, list: &SetList, folder: &str, buf: &mut Buffer, area: R
         let style = match set.state {
             ChangeSetState::Applying => theme.style(Tone::Warn),
             ChangeSetState::Incomplete => theme.style(Tone::Bad),
-            ChangeSetState::Applied if is_in_effect(set) => theme.style(Tone::Good),
+            ChangeSetState::Applied if set.is_in_effect() => theme.style(Tone::Good),
             _ => theme.quiet(),
         };
         vec![

@@ -99,6 +99,7 @@ async fn own(service: &DataService<'_>, permit: Option<&Permit>, id: &str) -> Ap
 #[utoipa::path(get, path = "/api/v1/change-sets", operation_id = "list_change_sets", tag = "data", security(("token" = ["read"])),
     params(("prefix" = Option<String>, Query, description = "Only those that can change keys with this prefix"),
            ("name" = Option<String>, Query, description = "Only those with this name or ID"),
+           ("after" = Option<String>, Query, description = "Only those that are in effect, and follow the one with this ID"),
            ("limit" = Option<usize>, Query, description = "1 to 10,000; 50 by default")),
     responses((status = 200, body = ChangeSetsResponse)))]
 pub async fn list(
@@ -110,10 +111,22 @@ pub async fn list(
     let service = DataService::open(&node)?;
     let _slot = service.admission_slot()?;
     let mut change_sets = service.change_sets().list(&query).await?;
-    change_sets.retain(|set| may_read(permit.as_deref(), &set.prefix));
+    let permit = permit.as_deref();
+    let mut hidden = false;
+    if let Some(id) = &query.after {
+        // so that a token learns only of change sets that can change its own keys
+        login::check(permit, Need::List(&query.prefix))?;
+        change_sets = change_sets::later(change_sets, id);
+        hidden = change_sets.iter().any(|set| !may_read(permit, &set.prefix));
+    }
+    change_sets.retain(|set| may_read(permit, &set.prefix));
     let more = change_sets.len() > limit;
     change_sets.truncate(limit);
-    Ok(Json(ChangeSetsResponse { change_sets, more }))
+    Ok(Json(ChangeSetsResponse {
+        change_sets,
+        more,
+        hidden,
+    }))
 }
 
 /// Begins a change set, once no other one is being applied to its prefix. Compare the keys only after this.
