@@ -183,9 +183,10 @@ pub struct ChangeSetsResponse {
     pub change_sets: Vec<ChangeSet>,
     /// There are earlier ones.
     pub more: bool,
-    /// With `after`: a change set of a shorter prefix matches too, which the token may not read.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hidden: bool,
+    /// Change sets of a shorter prefix match too, which the token may not read. They have written keys until this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub hidden_until: Option<Timestamp>,
 }
 
 /// `POST /api/v1/change-sets/{id}/parts/{part}`.

@@ -605,7 +605,10 @@ async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
     let files = AccessFiles::create(1);
     files.add_token("all", &["--write", "config/"]);
     files.add_token("web", &["--write", "config/web/"]);
-    let site = Site::of(Cluster::start_secure(1, &files).await);
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "config/");
+    cluster.form_secure(1, &files).await;
+    let site = Site::of(cluster);
     let ca = files.path("certs/ca.crt").display().to_string();
     let token = |name: &str| files.path(&format!("{name}.token")).display().to_string();
     let by = |name: &str, line: &str| {
@@ -619,22 +622,34 @@ async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
         "ringmaster sync --prefix config/web/ --from-dir config/web --yes --change-set web";
     site.run(&by("web", deploy)).await;
     site.write("config/pool", "1");
+    site.write("config/web/host", "1");
     site.run(&by("all", &format!("{DEPLOY} --change-set secret")))
         .await;
 
     let revert = "ringmaster revert --change-set web --yes";
-    let refused = site.exits(4, &by("web", revert)).await;
-    assert!(!refused.err.contains("secret"), "{refused:?}");
+    for line in ["ringmaster revert --prefix config/web/ --yes", revert] {
+        let refused = site.exits(4, &by("web", line)).await;
+        assert!(
+            refused.err.contains("may not read") && !refused.err.contains("secret"),
+            "{refused:?}"
+        );
+    }
     let probe = format!(
-        "curl -sS --cacert {ca} -H \"Authorization: Bearer $(cat {})\" 'https://{}/api/v1/change-sets?prefix=config/db/&after=none'",
+        "curl -sS --cacert {ca} -H \"Authorization: Bearer $(cat {})\" https://{}/api/v1/change-sets?prefix=config/db/",
         token("web"),
         endpoints(&site.cluster)[0]
     );
-    assert!(site.run(&probe).await.contains("NOT_ALLOWED"));
+    assert_eq!(
+        site.run(&probe).await.trim(),
+        r#"{"change_sets":[],"more":false}"#
+    );
 
     site.run(&by("web", &format!("{revert} --out-of-order")))
         .await;
-    assert_eq!(site.run(&by("all", VALUES)).await, "config/pool\t1\n");
+    assert_eq!(
+        site.run(&by("all", VALUES)).await,
+        "config/pool\t1\nconfig/web/host\t1\n"
+    );
 }
 
 #[tokio::test]

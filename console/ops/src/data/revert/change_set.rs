@@ -167,7 +167,7 @@ impl Undo<'_> {
         let verdict = verdict(before.as_ref(), after.as_ref(), &found, self.now);
         let has_changed = verdict == Verdict::ChangedLater;
         if has_changed || !self.out_of_order {
-            let (hidden, later) = (later.hidden, later.change_sets.iter());
+            let (hidden, later) = (later.hidden_until.is_some(), later.change_sets.iter());
             let later = later.filter(|set| key.starts_with(&set.prefix));
             let later: Vec<ChangeSet> = later.cloned().collect();
             if hidden || !later.is_empty() {

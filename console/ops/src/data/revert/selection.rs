@@ -93,7 +93,12 @@ impl Selector<'_> {
             .iter()
             .map(|set| set.ended_at.unwrap_or(set.began_at))
             .max();
-        let (later, _) = latest_change(client, &keys, self.client, since).await?;
+        let (mut later, _) = latest_change(client, &keys, self.client, since).await?;
+        if later.is_some() {
+            // asked afterwards, so that it covers a change set which is being applied
+            let listed = change_sets::list(client, self.prefix, None, 1).await?;
+            later = later.filter(|change| Some(change.version.at) > listed.hidden_until);
+        }
         Ok(Selected { choice, later })
     }
 }

@@ -10,7 +10,7 @@ use axum::{
     http::HeaderMap,
     response::{IntoResponse, Response},
 };
-use ringd_base::time::timestamp_of_ms;
+use ringd_base::time::{timestamp_of_ms, unix_ms};
 use ringd_node::{SharedNode, access::tokens::Need, usage::limits::Kind};
 use ringd_replication::{
     change_sets::{Beginning, ChangeSetError, Line, Record, Write},
@@ -19,9 +19,9 @@ use ringd_replication::{
 use ringmaster_shared::{
     api::{
         change_sets::{
-            self, AbortRequest, BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse,
-            CommitRequest, KEYS_MAX, PartResponse, PlanEntry, PlannedValue, PlannedWrite,
-            UploadRequest, UploadResponse,
+            self, AbortRequest, BeginRequest, ChangeSet, ChangeSetState, ChangeSetsQuery,
+            ChangeSetsResponse, CommitRequest, KEYS_MAX, PartResponse, PlanEntry, PlannedValue,
+            PlannedWrite, UploadRequest, UploadResponse,
         },
         data::{BATCH_MAX, LIST_PAGE_MAX},
         versions::ROWS_DEFAULT,
@@ -112,20 +112,24 @@ pub async fn list(
     let _slot = service.admission_slot()?;
     let mut change_sets = service.change_sets().list(&query).await?;
     let permit = permit.as_deref();
-    let mut hidden = false;
     if let Some(id) = &query.after {
-        // so that a token learns only of change sets that can change its own keys
-        login::check(permit, Need::List(&query.prefix))?;
         change_sets = change_sets::later(change_sets, id);
-        hidden = change_sets.iter().any(|set| !may_read(permit, &set.prefix));
     }
+    // a token learns only of change sets that can change its own keys
+    let may_learn = may_read(permit, &query.prefix);
+    let is_hidden = |set: &&ChangeSet| {
+        may_learn && set.state != ChangeSetState::Uncommitted && !may_read(permit, &set.prefix)
+    };
+    let now = timestamp_of_ms(unix_ms());
+    let hidden = change_sets.iter().filter(is_hidden);
+    let hidden_until = hidden.map(|set| set.ended_at.unwrap_or(now)).max();
     change_sets.retain(|set| may_read(permit, &set.prefix));
     let more = change_sets.len() > limit;
     change_sets.truncate(limit);
     Ok(Json(ChangeSetsResponse {
         change_sets,
         more,
-        hidden,
+        hidden_until,
     }))
 }
 
