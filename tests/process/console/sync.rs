@@ -6,6 +6,7 @@ mod checkouts;
 mod exclusions;
 mod gate;
 mod interruptions;
+mod revert_order;
 mod stalls;
 
 use std::{fs, os::unix::fs::symlink, path::Path};

@@ -80,7 +80,7 @@ pub struct Undo<'a> {
     /// The cluster's time.
     pub now: Timestamp,
     /// The operator knows that no later deploy relies on it. One that has changed its keys still prevents the undo:
-    /// the revert of that one would bring back values of a deploy that counts as reverted.
+    /// the revert of that one would restore values of a deploy that counts as reverted.
     pub out_of_order: bool,
     pub observer: Observer,
 }

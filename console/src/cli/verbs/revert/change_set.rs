@@ -142,7 +142,7 @@ fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeF
     if !overtaken.has_changed {
         why += ", or add --out-of-order if the deploys are independent";
     }
-    // the undo of a revert would bring back a deploy that was not wanted
+    // the undo of a revert would restore a deploy that was not wanted
     let can_go_back = |set: &ChangeSet| set.has_plan && !set.is_revert;
     if overtaken.hidden || !overtaken.later.iter().all(can_go_back) {
         return CliError::refused(why);

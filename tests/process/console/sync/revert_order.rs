@@ -1,0 +1,163 @@
+//! Deploys are undone in reverse order.
+
+use test_support::{access::AccessFiles, cluster::Cluster, command::endpoints};
+
+use super::{
+    Site,
+    change_sets::{DEPLOY, VALUES},
+};
+
+#[tokio::test]
+async fn deploys_of_the_same_keys_are_undone_in_reverse_order_and_can_return() {
+    let site = Site::start(1).await;
+    site.deploy("first", 1).await;
+    site.write("config/password", "1");
+    site.deploy("second", 2).await;
+    site.deploy("third", 3).await;
+    let (deployed, revert) = (
+        site.run(VALUES).await,
+        "ringmaster revert --change-set second --yes",
+    );
+    let refused = site.exits(4, revert).await;
+    assert_eq!(site.run(VALUES).await, deployed);
+    for command in refused.err.lines().filter(|line| line.starts_with("  ")) {
+        site.run(command).await;
+    }
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
+
+    let undo = site.change_sets().await[0]["id"].take();
+    site.run(&format!("ringmaster revert --change-set {undo} --yes"))
+        .await;
+    assert_eq!(
+        site.run(VALUES).await,
+        "config/password\t1\nconfig/pool\t2\n"
+    );
+    site.run(revert).await;
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
+}
+
+#[tokio::test]
+async fn a_deploy_stays_below_a_later_one_of_its_prefix_whatever_that_has_changed() {
+    let revert = "ringmaster revert --change-set second";
+    for later_pools in [&[2][..], &[3, 2]] {
+        let site = Site::start(1).await;
+        site.deploy("first", 1).await;
+        site.write("config/password", "1");
+        site.deploy("second", 2).await;
+        site.write("config/user", "1");
+        for pool in later_pools {
+            site.deploy(&format!("pool-{pool}"), *pool).await;
+        }
+        let deployed = site.run(VALUES).await;
+        site.exits(4, revert).await;
+        site.exits(4, &format!("{revert} --yes")).await;
+        let plan = site
+            .exits(0, &format!("{revert} --out-of-order --plan plan"))
+            .await;
+        assert!(plan.err.contains("--out-of-order --yes"), "{plan:?}");
+        assert_eq!(site.run(VALUES).await, deployed);
+
+        site.run("ringmaster revert --apply plan").await;
+        assert_eq!(site.run(VALUES).await, "config/pool\t1\nconfig/user\t1\n");
+    }
+}
+
+#[tokio::test]
+async fn a_later_deploy_prevents_only_the_revert_of_keys_in_its_prefix() {
+    let site = Site::start(1).await;
+    site.write("config/web/port", "1");
+    site.deploy("first", 1).await;
+    site.deploy("second", 2).await;
+    site.write("web/port", "2");
+    site.run("ringmaster sync --prefix config/web/ --from-dir web --yes")
+        .await;
+    site.run("ringmaster revert --change-set second --yes")
+        .await;
+
+    let revert = "ringmaster revert --change-set first";
+    let refused = site.exits(4, &format!("{revert} --yes")).await;
+    assert!(
+        !refused.err.contains("  ringmaster revert"),
+        "the unnamed deploy has no plan: {refused:?}"
+    );
+    assert_eq!(
+        site.run(VALUES).await,
+        "config/pool\t1\nconfig/web/port\t2\n"
+    );
+    site.exits(4, &format!("{revert} --out-of-order --yes"))
+        .await;
+}
+
+#[tokio::test]
+async fn a_revert_to_a_time_is_neither_passed_nor_offered_for_an_undo() {
+    let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
+    site.deploy("good", 1).await;
+    site.deploy("bad", 2).await;
+    let began = site.change_sets().await[0]["began_at"].take();
+    site.run(&format!(
+        "ringmaster revert --prefix config/ --to {began} --yes"
+    ))
+    .await;
+    for name in ["bad", "good"] {
+        let refused = site
+            .exits(4, &format!("ringmaster revert --change-set {name} --yes"))
+            .await;
+        assert!(
+            refused.err.contains(", a revert,") && !refused.err.contains("  ringmaster revert"),
+            "{refused:?}"
+        );
+    }
+    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
+}
+
+#[tokio::test]
+async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
+    let files = AccessFiles::create(1);
+    files.add_token("all", &["--write", "config/"]);
+    files.add_token("web", &["--write", "config/web/"]);
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "config/");
+    cluster.form_secure(1, &files).await;
+    let site = Site::of(cluster);
+    let ca = files.path("certs/ca.crt").display().to_string();
+    let token = |name: &str| files.path(&format!("{name}.token")).display().to_string();
+    let by = |name: &str, line: &str| {
+        format!(
+            "RINGMASTER_CA_FILE={ca} RINGMASTER_TOKEN_FILE={} {line}",
+            token(name)
+        )
+    };
+    site.write("config/web/port", "1");
+    let deploy =
+        "ringmaster sync --prefix config/web/ --from-dir config/web --yes --change-set web";
+    site.run(&by("web", deploy)).await;
+    site.write("config/pool", "1");
+    site.write("config/web/host", "1");
+    site.run(&by("all", &format!("{DEPLOY} --change-set secret")))
+        .await;
+
+    let revert = "ringmaster revert --change-set web --yes";
+    for line in ["ringmaster revert --prefix config/web/ --yes", revert] {
+        let refused = site.exits(4, &by("web", line)).await;
+        assert!(
+            refused.err.contains("may not read") && !refused.err.contains("secret"),
+            "{refused:?}"
+        );
+    }
+    let probe = format!(
+        "curl -sS --cacert {ca} -H \"Authorization: Bearer $(cat {})\" https://{}/api/v1/change-sets?prefix=config/db/",
+        token("web"),
+        endpoints(&site.cluster)[0]
+    );
+    assert_eq!(
+        site.run(&probe).await.trim(),
+        r#"{"change_sets":[],"more":false}"#
+    );
+
+    site.run(&by("web", &format!("{revert} --out-of-order")))
+        .await;
+    assert_eq!(
+        site.run(&by("all", VALUES)).await,
+        "config/pool\t1\nconfig/web/host\t1\n"
+    );
+}
