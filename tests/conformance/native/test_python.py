@@ -212,15 +212,16 @@ class Synchronous(unittest.TestCase):
 
     def test_python_withdraws_an_interrupted_claim_before_it_exits(self):
         program = f"""
-import http.client, signal, ringmaster_client
-receive = http.client.HTTPConnection.getresponse
-def interrupt(connection):
-    response = receive(connection)
-    if connection._method == "POST":
+import signal, ringmaster_client
+from ringmaster_client._transport import Transport
+receive = Transport.receive
+def interrupt(transport, exchange, seconds):
+    response = receive(transport, exchange, seconds)
+    if exchange.request.method == "POST":
         signal.signal(signal.SIGINT, signal.default_int_handler)
         signal.raise_signal(signal.SIGINT)
     return response
-http.client.HTTPConnection.getresponse = interrupt
+Transport.receive = interrupt
 ringmaster_client.Client().lock({self.key!r}, ttl=600)
 """
         ended = subprocess.run([sys.executable, "-Bc", program], timeout=PATIENCE, capture_output=True)

@@ -154,8 +154,7 @@ class Nodes:
         try:
             while True:
                 if not call.open:
-                    call.ticket.leave()
-                    call.ticket, joined = Ticket(queue), monotonic()
+                    joined = monotonic()
                     call.ticket.wait(scopes, until)
                     # queueing counts against the time for retries only since a call was last served
                     backoff.deadline = min(backoff.deadline + max(queued, queue.served) - joined, until)
@@ -173,6 +172,9 @@ class Nodes:
                     backoff.pause(self)
                 elif response := call.collect(monotonic() + backoff.next_pause()):
                     return response
+                if not call.open:
+                    call.ticket.leave()
+                    call.ticket = Ticket(queue)
                 queued = monotonic()
         finally:
             call.close()

@@ -35,6 +35,8 @@ class Endpoint:
     path: str
     """The path prefix of a proxy."""
     address: str
+    authority: str
+    """The value of the header `Host`."""
     is_https: bool
 
 
@@ -55,7 +57,8 @@ def _parse_endpoint(text: str) -> Endpoint:
             host, port = "localhost", host
         port = int(port or {"http": 80, "https": 443}.get(scheme, 0))
         if 0 < port < 65536 and "/api/v1" not in path:
-            return Endpoint(host.strip("[]"), port, path, f"{host}:{port}{path}", scheme == "https")
+            authority = host if port == 80 else f"{host}:{port}"
+            return Endpoint(host.strip("[]"), port, path, f"{host}:{port}{path}", authority, scheme == "https")
     raise ValueError(f"invalid endpoint {text!r}; write host:port, for example localhost:8081")
 
 

@@ -32,6 +32,7 @@ _FORM_KNOWN_FOR = 60.0
 """How long a client remembers whether a node takes the POST form, which the previous release lacks."""
 _SMALL_BODY = 8 << 10
 """That release closes the connection without reading the body. During a larger one, its refusal may be lost."""
+_FIXED_HEADERS = f"User-Agent: ringmaster-client-python/{VERSION}\r\nAccept-Encoding: identity"
 _BROKEN = (OSError, http.client.HTTPException)
 
 Kind = Literal["read", "items", "write", "renewal", "watch"]
@@ -53,6 +54,20 @@ class Request:
     older_form: tuple[str, str] | None = None
     """The method and path of a conditional write for a node of the previous release."""
 
+    def encode(self, endpoint: Endpoint, token: str | None) -> bytes:
+        """`HTTPConnection` would take a tenth of a call's CPU time for this, and send the body in a second packet."""
+        lines = [f"{self.method} {endpoint.path}{self.path} HTTP/1.1", f"Host: {endpoint.authority}", _FIXED_HEADERS]
+        for name, value in self.headers.items():
+            if not (isinstance(value, str) and value.isascii() and value.isprintable()):
+                raise ValueError(f"{value!r} is not valid in the header {name}")
+            lines.append(f"{name}: {value}")
+        if token:
+            lines.append(f"Authorization: Bearer {token}")
+        body = self.body or b""
+        if self.method in ("POST", "PUT"):
+            lines.append(f"Content-Length: {len(body)}")
+        return "\r\n".join(lines).encode() + b"\r\n\r\n" + body
+
 
 class Connection:
     def __init__(self, endpoint: Endpoint, settings: Settings, timeout: float) -> None:
@@ -65,9 +80,6 @@ class Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=settings.server_name or endpoint.host)
-        self.http = http.client.HTTPConnection(endpoint.host, endpoint.port)
-        # it would reconnect without TLS
-        self.http.sock, self.http.auto_open = self.socket, 0
 
     def is_open(self) -> bool:
         # Windows has only `select`, which elsewhere fails for descriptors above 1023
@@ -77,20 +89,24 @@ class Connection:
         poll.register(self.socket, select.POLLIN)
         return not poll.poll(0)
 
-    def has_response(self, method: str, seconds: float) -> bool:
-        """Waits for the first byte of a response. `poll` would also wake for the session tickets of TLS."""
+    def response(self, seconds: float, timeout: float) -> http.client.HTTPResponse | None:
+        """Reads the headers of a response, if it begins within `seconds`. `timeout` limits each later silence."""
         # a new one for each wait, because its file refuses any read after a timeout
-        response = http.client.HTTPResponse(self.socket, method=method)
+        response = http.client.HTTPResponse(self.socket)
+        has_begun = False
         try:
             self.socket.settimeout(max(seconds, 0.001))
+            # `poll` would also wake for the session tickets of TLS
             response.fp.peek(1)
+            has_begun = True
+            self.socket.settimeout(timeout)
+            response.begin()
         except BaseException as cause:
             response.close()
-            if isinstance(cause, TimeoutError) and cause.errno is None and not is_of_application(cause):
-                return False
-            raise
-        self.http.response_class = lambda *_, **__: response  # type: ignore[assignment]
-        return True
+            if has_begun or not isinstance(cause, TimeoutError) or cause.errno or is_of_application(cause):
+                raise
+            return None
+        return response
 
     def interrupt(self) -> None:
         with contextlib.suppress(OSError):
@@ -110,7 +126,7 @@ class Connection:
             self.leave_scopes()
             # a forked child may have a copy of the descriptor
             self.interrupt()
-        self.http.close()
+        self.socket.close()
 
 
 class Stream:
@@ -236,10 +252,8 @@ class Transport:
             scope.check()
         if request.older_form and not self._takes_post(endpoint, request, timeout, scopes):
             request = replace(request, method=request.older_form[0], path=request.older_form[1], older_form=None)
-        headers = {"User-Agent": f"ringmaster-client-python/{VERSION}", **request.headers}
-        if token := self._settings.token:
-            headers["Authorization"] = f"Bearer {token}"
-        patience = min(patience, timeout)
+        token, patience = self._settings.token, min(patience, timeout)
+        message = request.encode(endpoint, token)
         connection = self._connect(endpoint, patience, FRESH if request.kind == "write" else _IDLE_SECONDS)
         exchange = Exchange(endpoint, request, timeout, scopes, token, connection, monotonic())
         try:
@@ -249,7 +263,7 @@ class Transport:
             connection.socket.settimeout(patience)
             # a node that refuses a large body closes the connection, and its response says why
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-                connection.http.request(request.method, endpoint.path + request.path, request.body, headers)
+                connection.socket.sendall(message)
         except BaseException as cause:
             exchange.abort(cause)
         exchange.expires = monotonic() + timeout
@@ -289,12 +303,11 @@ class Transport:
         assert connection
         try:
             left = exchange.expires - monotonic()
-            if not connection.has_response(request.method, min(seconds, left)):
+            response = connection.response(min(seconds, left), exchange.timeout)
+            if not response:
                 if seconds < left:
                     return None
                 raise TimeoutError("timed out")
-            connection.socket.settimeout(exchange.timeout)
-            response = connection.http.getresponse()
             if request.kind == "watch" and response.status == 200:
                 stream, exchange.connection = Stream(connection, response, self._streams[endpoint]), None
                 return Response(stream, exchange.sent)
