@@ -4,6 +4,7 @@
 
 pub mod change_set;
 pub mod choice;
+pub mod order;
 pub mod period;
 pub mod plan;
 pub mod selection;

@@ -161,3 +161,43 @@ async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
         "config/pool\t1\nconfig/web/host\t1\n"
     );
 }
+
+#[tokio::test]
+async fn a_plan_to_a_time_is_not_applied_below_a_later_deploy() {
+    let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
+    site.write("config/user", "1");
+    site.deploy("good", 1).await;
+    site.write("config/user", "2");
+    site.deploy("bad", 2).await;
+    let began = site.change_sets().await[0]["began_at"].take();
+    let preview = format!("ringmaster revert --prefix config/ --to {began} --plan plan");
+    site.run(&preview).await;
+    site.deploy("next", 3).await;
+
+    let apply = "ringmaster revert --apply plan";
+    let refused = site.exits(4, apply).await;
+    assert!(
+        refused.err.contains("change set next") && !refused.err.contains("--apply"),
+        "{refused:?}"
+    );
+    assert_eq!(site.run(VALUES).await, "config/pool\t3\nconfig/user\t2\n");
+
+    site.run(&preview).await;
+    for _ in 0..2 {
+        site.run(apply).await;
+        assert_eq!(site.run(VALUES).await, "config/pool\t1\nconfig/user\t1\n");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_revert_does_not_hide_the_write_of_a_client() {
+    let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
+    site.deploy("first", 1).await;
+    site.deploy("second", 2).await;
+    site.run("ringmaster put config/user 1").await;
+    site.exits(4, "ringmaster revert --change-set first --yes")
+        .await;
+    site.exits(4, "ringmaster revert --prefix config/ --yes")
+        .await;
+    assert_eq!(site.run(VALUES).await, "config/pool\t2\nconfig/user\t1\n");
+}

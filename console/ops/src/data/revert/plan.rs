@@ -15,6 +15,8 @@ use ringmaster_shared::{api::change_sets::ChangeSet, id::ClusterId, text::strip_
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
+use super::order::Position;
+
 const TEMPORARY: &str = "ringmaster-revert-";
 /// The largest value has 4 MiB, and JSON spells a byte with six at most.
 const LINE_BYTES_MAX: usize = 32 << 20;
@@ -44,6 +46,9 @@ pub struct Head {
     /// Of the steps' keys, which are in byte order. A plan for one key has none, and neither has an older plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// Of the preview, among the change sets of `prefix`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<Position>,
     /// The ID of the change set that it undoes. The cluster has that one's plan, so this one has no steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change_set: Option<String>,
@@ -84,6 +89,7 @@ pub fn write_for_change_set(
         cluster_id: cluster.to_string(),
         to: set.began_at,
         prefix: None,
+        position: None,
         change_set: Some(set.id.clone()),
         out_of_order,
     };

@@ -89,8 +89,10 @@ impl Selector<'_> {
                 later: None,
             });
         }
+        // a refused revert has written nothing
         let since = recent
             .iter()
+            .filter(|set| !set.is_revert || set.state != ChangeSetState::Uncommitted)
             .map(|set| set.ended_at.unwrap_or(set.began_at))
             .max();
         let (mut later, _) = latest_change(client, &keys, self.client, since).await?;

@@ -18,12 +18,13 @@ use ringmaster_client::{
     history::{Keys, Planned, Reverted, Skip, Step},
 };
 use ringmaster_shared::api::{
-    change_sets::{BeginRequest, PlannedWrite},
+    change_sets::{BeginRequest, ChangeSetState, PlannedWrite},
     data::BATCH_MAX,
 };
 
 use super::{
     Applied, Preview,
+    order::{Later, Position},
     period::Period,
     plan::{Head, Line, Lines, Summary},
 };
@@ -79,10 +80,19 @@ pub async fn preview(
     let mut out = BufWriter::new(plan);
     // without retries, so that a wrong endpoint fails at once
     let cluster_id = client.read(Node::status).await?.cluster.cluster_id;
+    let patient = client.with_retry(Retry::new(PATIENCE).reporting(observer.notice));
+    let (prefix, position) = match &wanted.keys {
+        Keys::Prefix(prefix) => (
+            Some(prefix.clone()),
+            Some(Position::current(&patient, prefix).await?),
+        ),
+        Keys::Key(_) => (None, None),
+    };
     let head = Head {
         cluster_id,
         to: wanted.to,
-        prefix: matches!(wanted.keys, Keys::Prefix(_)).then(|| wanted.keys.prefix().to_owned()),
+        prefix,
+        position,
         change_set: None,
         out_of_order: false,
     };
@@ -95,7 +105,6 @@ pub async fn preview(
         query.versions = Some(PERIOD_VERSIONS);
     }
     let (mut meter, mut keys) = ((observer.begin)("compared"), 0);
-    let patient = client.with_retry(Retry::new(PATIENCE).reporting(observer.notice));
     loop {
         let page = patient.history(&query).await?;
         preview.coverage = Some(weaker(preview.coverage.take(), page.coverage.clone()));
@@ -161,14 +170,21 @@ pub async fn apply(
         ..BeginRequest::default()
     };
     let draft = Draft::begin(&cluster, &request, observer).await?;
+    let position = head.position.unwrap_or_default();
+    let mut later = position.later(cluster.patient(), &request.prefix).await?;
+    // one that has committed since the draft began, such as another attempt with this plan, prevents the commit
+    later
+        .sets
+        .retain(|set| set.state != ChangeSetState::Applying);
     let applied = RefCell::new(Applied::default());
     let batches = stream::try_unfold((lines, None::<String>), async |(mut lines, after)| {
         let steps = next_batch(&mut lines)?;
         let last = steps.last().map(|step| step.key().to_owned());
         anyhow::Ok(last.is_some().then_some(((steps, after), (lines, last))))
     });
-    let checks = batches
-        .map_ok(|(steps, after)| writes_of(&cluster, &request.prefix, after, steps, &applied));
+    let checks = batches.map_ok(|(steps, after)| {
+        writes_of(&cluster, &request.prefix, after, steps, &later, &applied)
+    });
     let writes = checks
         .try_buffered(AT_ONCE)
         .map_ok(|writes| stream::iter(writes).map(Ok));
@@ -184,6 +200,7 @@ async fn writes_of(
     prefix: &str,
     after: Option<String>,
     steps: Vec<Step>,
+    later: &Later,
     applied: &RefCell<Applied>,
 ) -> anyhow::Result<Vec<PlannedWrite>> {
     let keys: Vec<String> = steps.iter().map(|step| step.key().to_owned()).collect();
@@ -195,17 +212,20 @@ async fn writes_of(
     let (mut writes, mut applied) = (Vec::new(), applied.borrow_mut());
     for ((write, may_be_unchanged), found) in planned.into_iter().zip(found) {
         let target = write.new.clone().map(change_sets::value);
-        let is_done = match found {
-            Found::Values(values, _) => values == target.as_slice(),
-            Found::Nothing(_) => target.is_none(),
+        let (is_done, context) = match found {
+            Found::Values(values, context) => (values == target.as_slice(), context),
+            Found::Nothing(context) => (target.is_none(), context),
             Found::Unreadable(why) => bail!("cannot read {:?}: {why}", write.key),
         };
         if is_done {
             applied.already += 1;
-        } else if may_be_unchanged {
-            writes.push(write);
-        } else {
-            applied.changed.add(&write.key);
+            continue;
+        }
+        match may_be_unchanged.then(|| later.check(&write.key, false)) {
+            Some(Ok(())) => writes.push(write),
+            // a changed key is skipped anyway, so an earlier attempt with this plan prevents no retry
+            Some(Err(overtaken)) if context == write.context => bail!(overtaken),
+            _ => applied.changed.add(&write.key),
         }
     }
     Ok(writes)

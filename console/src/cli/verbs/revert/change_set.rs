@@ -9,8 +9,9 @@ use ringmaster_ops::{
         history::{Change, authors_text, time_text},
         revert::{
             Applied, Preview,
-            change_set::{Overtaken, Undo},
+            change_set::Undo,
             choice::{self, Choice},
+            order::Overtaken,
             plan::{self, Summary},
             selection::{Selected, Selector},
         },
@@ -130,15 +131,22 @@ fn refused(error: ringmaster_client::Error) -> CliError {
     CliError::of_bulk(change_sets::refusal(error))
 }
 
-fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeFormat) -> CliError {
-    let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
-        return CliError::of_bulk(error);
-    };
+pub fn why_overtaken(overtaken: &Overtaken, times: &TimeFormat) -> String {
     let latest = match overtaken.later.first() {
         Some(latest) => description(latest, times),
         None => "one of a shorter prefix, which this token may not read".to_owned(),
     };
-    let mut why = format!("{overtaken}: {latest}. Deploy the state that you want");
+    format!("{overtaken}: {latest}")
+}
+
+fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeFormat) -> CliError {
+    let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
+        return CliError::of_bulk(error);
+    };
+    let mut why = format!(
+        "{}. Deploy the state that you want",
+        why_overtaken(overtaken, times)
+    );
     if !overtaken.has_changed {
         why += ", or add --out-of-order if the deploys are independent";
     }
