@@ -4,7 +4,6 @@
 
 pub mod change_set;
 pub mod choice;
-pub mod order;
 pub mod period;
 pub mod plan;
 pub mod selection;

@@ -163,29 +163,40 @@ async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
 }
 
 #[tokio::test]
-async fn a_plan_to_a_time_is_not_applied_below_a_later_deploy() {
-    let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
-    site.write("config/user", "1");
-    site.deploy("good", 1).await;
-    site.write("config/user", "2");
-    site.deploy("bad", 2).await;
-    let began = site.change_sets().await[0]["began_at"].take();
-    let preview = format!("ringmaster revert --prefix config/ --to {began} --plan plan");
-    site.run(&preview).await;
-    site.deploy("next", 3).await;
+async fn a_plan_to_a_time_is_not_applied_after_a_later_deploy() {
+    let next = "echo 3 >config/pool; ringmaster sync --prefix config/ --from-dir config --yes --change-set next";
+    for later in [
+        next,
+        &format!("{next}; ringmaster revert --change-set next --yes"),
+        "echo 3 >config/web/port; ringmaster sync --prefix config/web/ --from-dir config/web --yes",
+    ] {
+        let history = [("RINGD_HISTORY_PREFIXES", "config/")];
+        let site = Site::of(Cluster::start_with(1, &history).await);
+        for (name, value) in [("good", 1), ("bad", 2)] {
+            site.write("config/web/port", value.to_string());
+            site.deploy(name, value).await;
+        }
+        let began = site.change_sets().await[0]["began_at"].take();
+        let preview = format!("ringmaster revert --prefix config/ --to {began} --plan plan");
+        site.run(&preview).await;
+        site.run(later).await;
 
-    let apply = "ringmaster revert --apply plan";
-    let refused = site.exits(4, apply).await;
-    assert!(
-        refused.err.contains("change set next") && !refused.err.contains("--apply"),
-        "{refused:?}"
-    );
-    assert_eq!(site.run(VALUES).await, "config/pool\t3\nconfig/user\t2\n");
+        let (deployed, apply) = (site.run(VALUES).await, "ringmaster revert --apply plan");
+        let refused = site.exits(4, apply).await;
+        assert!(
+            refused.err.contains("make a new plan") && !refused.err.contains("--apply"),
+            "{refused:?}"
+        );
+        assert_eq!(site.run(VALUES).await, deployed);
 
-    site.run(&preview).await;
-    for _ in 0..2 {
-        site.run(apply).await;
-        assert_eq!(site.run(VALUES).await, "config/pool\t1\nconfig/user\t1\n");
+        site.run(&preview).await;
+        for _ in 0..2 {
+            site.run(apply).await;
+            assert_eq!(
+                site.run(VALUES).await,
+                "config/pool\t1\nconfig/web/port\t1\n"
+            );
+        }
     }
 }
 

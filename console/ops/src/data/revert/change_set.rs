@@ -1,19 +1,21 @@
 //! Undoes one change set by its plan: each key that still has the new value gets the old one again.
 //!
-//! Deploys are undone in reverse [order](super::order).
+//! A later deploy may rely on any key of its prefix, also on one that it has not changed. So deploys are undone in reverse order.
 
-use std::pin::pin;
+use std::{fmt, pin::pin};
 
 use anyhow::bail;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::history::Skip;
-use ringmaster_shared::api::change_sets::{BeginRequest, ChangeSet, PlanEntry, PlannedWrite};
-
-use super::{
-    Applied, Preview,
-    order::{Later, Position},
+use ringmaster_shared::api::{
+    change_sets::{
+        BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, PlanEntry, PlannedWrite,
+    },
+    data::LIST_PAGE_MAX,
 };
+
+use super::{Applied, Preview};
 use crate::data::{
     archive::Value,
     bulk::{AT_ONCE, Cluster, Found, Observer},
@@ -43,6 +45,34 @@ fn verdict(old: Option<&Value>, new: Option<&Value>, found: &[Value], now: Times
         _ => Verdict::ChangedLater,
     }
 }
+
+/// The error of an undo that these later deploys prevent, the latest first.
+#[derive(Debug)]
+pub struct Overtaken {
+    pub key: String,
+    pub later: Vec<ChangeSet>,
+    /// There is one more, which the token may not read.
+    pub hidden: bool,
+    /// The key has neither the old nor the new value, so the deploys may not be independent.
+    pub has_changed: bool,
+}
+
+impl fmt::Display for Overtaken {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        let verb = if self.has_changed {
+            "have changed"
+        } else {
+            "rely on"
+        };
+        write!(
+            f,
+            "a later change set is in effect, and may {verb} {:?}",
+            self.key
+        )
+    }
+}
+
+impl std::error::Error for Overtaken {}
 
 pub struct Undo<'a> {
     pub cluster: &'a Cluster,
@@ -96,8 +126,16 @@ impl Undo<'_> {
         &self,
         preview: &mut Preview,
     ) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<PlannedWrite>>>> {
-        let later = Position::after(self.set)
-            .later(self.cluster.patient(), &self.set.prefix)
+        let query = ChangeSetsQuery {
+            prefix: self.set.prefix.clone(),
+            name: None,
+            after: Some(self.set.id.clone()),
+            limit: Some(LIST_PAGE_MAX),
+        };
+        let later = self
+            .cluster
+            .patient()
+            .read(|node| node.change_sets(&query))
             .await?;
         let parts = change_sets::plan(self.cluster.patient(), self.set);
         let parts = parts.map_err(change_sets::refusal);
@@ -116,7 +154,7 @@ impl Undo<'_> {
         &self,
         entry: PlanEntry,
         found: Found,
-        later: &Later,
+        later: &ChangeSetsResponse,
         preview: &mut Preview,
     ) -> anyhow::Result<Option<PlannedWrite>> {
         let PlanEntry { key, old, new } = entry;
@@ -129,7 +167,17 @@ impl Undo<'_> {
         let verdict = verdict(before.as_ref(), after.as_ref(), &found, self.now);
         let has_changed = verdict == Verdict::ChangedLater;
         if has_changed || !self.out_of_order {
-            later.check(&key, has_changed)?;
+            let (hidden, later) = (later.hidden_until.is_some(), later.change_sets.iter());
+            let later = later.filter(|set| key.starts_with(&set.prefix));
+            let later: Vec<ChangeSet> = later.cloned().collect();
+            if hidden || !later.is_empty() {
+                bail!(Overtaken {
+                    key,
+                    later,
+                    hidden,
+                    has_changed
+                });
+            }
         }
         let (count, new) = match verdict {
             Verdict::Restore => (&mut preview.restore, old),

@@ -15,8 +15,6 @@ use ringmaster_shared::{api::change_sets::ChangeSet, id::ClusterId, text::strip_
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use super::order::Position;
-
 const TEMPORARY: &str = "ringmaster-revert-";
 /// The largest value has 4 MiB, and JSON spells a byte with six at most.
 const LINE_BYTES_MAX: usize = 32 << 20;
@@ -46,15 +44,24 @@ pub struct Head {
     /// Of the steps' keys, which are in byte order. A plan for one key has none, and neither has an older plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// Of the preview, among the change sets of `prefix`.
+    /// Of `prefix`, at the time of the preview.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub position: Option<Position>,
+    pub deployed: Option<Deployed>,
     /// The ID of the change set that it undoes. The cluster has that one's plan, so this one has no steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change_set: Option<String>,
     /// Later change sets do not prevent that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub out_of_order: bool,
+}
+
+/// Changes whenever a change set has written keys of a prefix.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployed {
+    /// The ID of the latest one.
+    pub latest: Option<String>,
+    /// The end of the latest one that the token may not read.
+    pub hidden_until: Option<Timestamp>,
 }
 
 /// The last line.
@@ -89,7 +96,7 @@ pub fn write_for_change_set(
         cluster_id: cluster.to_string(),
         to: set.began_at,
         prefix: None,
-        position: None,
+        deployed: None,
         change_set: Some(set.id.clone()),
         out_of_order,
     };

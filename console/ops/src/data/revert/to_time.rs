@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::{
@@ -19,14 +19,13 @@ use ringmaster_client::{
 };
 use ringmaster_shared::api::{
     change_sets::{BeginRequest, ChangeSetState, PlannedWrite},
-    data::BATCH_MAX,
+    data::{BATCH_MAX, LIST_PAGE_MAX},
 };
 
 use super::{
     Applied, Preview,
-    order::{Later, Position},
     period::Period,
-    plan::{Head, Line, Lines, Summary},
+    plan::{Deployed, Head, Line, Lines, Summary},
 };
 use crate::data::{
     bulk::{AT_ONCE, Cluster, Found, Observer},
@@ -70,6 +69,26 @@ impl Wanted {
     }
 }
 
+/// A plan would mix its keys with those of a later deploy.
+#[derive(Debug, thiserror::Error)]
+#[error("a change set has written keys of this prefix since the preview; make a new plan")]
+pub struct Outdated;
+
+/// It leaves out a change set that is being applied, which outdates a preview when it ends, and prevents a commit.
+async fn deployed(client: &Client, prefix: &str) -> ringmaster_client::Result<Deployed> {
+    let listed = match change_sets::list(client, prefix, None, LIST_PAGE_MAX).await {
+        // a node of the previous release has none
+        Err(error) if error.is_unsupported() => return Ok(Deployed::default()),
+        listed => listed?,
+    };
+    let sets = listed.change_sets.into_iter().rev();
+    let ended = sets.take_while(|set| set.state != ChangeSetState::Applying);
+    Ok(Deployed {
+        latest: ended.filter(|set| set.keys > 0).last().map(|set| set.id),
+        hidden_until: listed.hidden_until,
+    })
+}
+
 /// Changes no key.
 pub async fn preview(
     client: &Client,
@@ -81,10 +100,10 @@ pub async fn preview(
     // without retries, so that a wrong endpoint fails at once
     let cluster_id = client.read(Node::status).await?.cluster.cluster_id;
     let patient = client.with_retry(Retry::new(PATIENCE).reporting(observer.notice));
-    let (prefix, position) = match &wanted.keys {
+    let (prefix, deployed) = match &wanted.keys {
         Keys::Prefix(prefix) => (
             Some(prefix.clone()),
-            Some(Position::current(&patient, prefix).await?),
+            Some(deployed(&patient, prefix).await?),
         ),
         Keys::Key(_) => (None, None),
     };
@@ -92,7 +111,7 @@ pub async fn preview(
         cluster_id,
         to: wanted.to,
         prefix,
-        position,
+        deployed,
         change_set: None,
         out_of_order: false,
     };
@@ -170,12 +189,7 @@ pub async fn apply(
         ..BeginRequest::default()
     };
     let draft = Draft::begin(&cluster, &request, observer).await?;
-    let position = head.position.unwrap_or_default();
-    let mut later = position.later(cluster.patient(), &request.prefix).await?;
-    // one that has committed since the draft began, such as another attempt with this plan, prevents the commit
-    later
-        .sets
-        .retain(|set| set.state != ChangeSetState::Applying);
+    let is_current = head.deployed == Some(deployed(cluster.patient(), &request.prefix).await?);
     let applied = RefCell::new(Applied::default());
     let batches = stream::try_unfold((lines, None::<String>), async |(mut lines, after)| {
         let steps = next_batch(&mut lines)?;
@@ -183,7 +197,14 @@ pub async fn apply(
         anyhow::Ok(last.is_some().then_some(((steps, after), (lines, last))))
     });
     let checks = batches.map_ok(|(steps, after)| {
-        writes_of(&cluster, &request.prefix, after, steps, &later, &applied)
+        writes_of(
+            &cluster,
+            &request.prefix,
+            after,
+            steps,
+            is_current,
+            &applied,
+        )
     });
     let writes = checks
         .try_buffered(AT_ONCE)
@@ -195,12 +216,14 @@ pub async fn apply(
 }
 
 /// The writes of the steps, whose keys follow `after`. It counts the steps that need none, or whose keys have changed.
+///
+/// An outdated plan writes nothing. It fails only if it would, so that a retry after its own change set gets a result.
 async fn writes_of(
     cluster: &Cluster,
     prefix: &str,
     after: Option<String>,
     steps: Vec<Step>,
-    later: &Later,
+    is_current: bool,
     applied: &RefCell<Applied>,
 ) -> anyhow::Result<Vec<PlannedWrite>> {
     let keys: Vec<String> = steps.iter().map(|step| step.key().to_owned()).collect();
@@ -219,13 +242,11 @@ async fn writes_of(
         };
         if is_done {
             applied.already += 1;
-            continue;
-        }
-        match may_be_unchanged.then(|| later.check(&write.key, false)) {
-            Some(Ok(())) => writes.push(write),
-            // a changed key is skipped anyway, so an earlier attempt with this plan prevents no retry
-            Some(Err(overtaken)) if context == write.context => bail!(overtaken),
-            _ => applied.changed.add(&write.key),
+        } else if may_be_unchanged && (is_current || context == write.context) {
+            ensure!(is_current, Outdated);
+            writes.push(write);
+        } else {
+            applied.changed.add(&write.key);
         }
     }
     Ok(writes)

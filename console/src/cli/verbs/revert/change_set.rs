@@ -9,9 +9,8 @@ use ringmaster_ops::{
         history::{Change, authors_text, time_text},
         revert::{
             Applied, Preview,
-            change_set::Undo,
+            change_set::{Overtaken, Undo},
             choice::{self, Choice},
-            order::Overtaken,
             plan::{self, Summary},
             selection::{Selected, Selector},
         },
@@ -131,22 +130,15 @@ fn refused(error: ringmaster_client::Error) -> CliError {
     CliError::of_bulk(change_sets::refusal(error))
 }
 
-pub fn why_overtaken(overtaken: &Overtaken, times: &TimeFormat) -> String {
-    let latest = match overtaken.later.first() {
-        Some(latest) => description(latest, times),
-        None => "one of a shorter prefix, which this token may not read".to_owned(),
-    };
-    format!("{overtaken}: {latest}")
-}
-
 fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeFormat) -> CliError {
     let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
         return CliError::of_bulk(error);
     };
-    let mut why = format!(
-        "{}. Deploy the state that you want",
-        why_overtaken(overtaken, times)
-    );
+    let latest = match overtaken.later.first() {
+        Some(latest) => description(latest, times),
+        None => "one of a shorter prefix, which this token may not read".to_owned(),
+    };
+    let mut why = format!("{overtaken}: {latest}. Deploy the state that you want");
     if !overtaken.has_changed {
         why += ", or add --out-of-order if the deploys are independent";
     }

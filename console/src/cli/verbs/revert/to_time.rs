@@ -14,11 +14,10 @@ use ringmaster_ops::{
         history::{self, authors_text, just_before, time_text},
         revert::{
             Preview,
-            order::Overtaken,
             period::Period,
             plan::{self, Summary},
             selection,
-            to_time::{self, Wanted},
+            to_time::{self, Outdated, Wanted},
         },
     },
     format,
@@ -27,7 +26,6 @@ use ringmaster_shared::time::TimeFormat;
 
 use super::{
     PlanFile, apply_command,
-    change_set::why_overtaken,
     report::{self, Document},
     report_only_a_plan,
 };
@@ -247,17 +245,10 @@ pub async fn apply(
     // not the same command: by then, an age such as `10m` means a later time
     let mut unfinished = Unfinished(Some(apply_command(client, path)));
     let applied = to_time::apply(client, &plan, summary.steps, OBSERVER).await;
-    if let Some(overtaken) = applied
-        .as_ref()
-        .err()
-        .and_then(|error| error.downcast_ref::<Overtaken>())
-    {
+    if applied.as_ref().is_err_and(anyhow::Error::is::<Outdated>) {
         unfinished.0 = None;
         plan::discard_if_temporary(path);
-        let why = why_overtaken(overtaken, &output.times());
-        return Err(CliError::refused(format!(
-            "the plan is out of date, because {why}. Make a new plan"
-        )));
+        return Err(CliError::refused(Outdated.to_string()));
     }
     let applied = applied.map_err(CliError::of_bulk)?;
     unfinished.0 = None;
