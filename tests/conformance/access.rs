@@ -78,6 +78,13 @@ pub async fn tls_and_tokens(language: Language) {
     app.create("lock", lock).await.ask("release").await;
     assert!(app.fails("put", put("other")).await.is("NOT_ALLOWED"));
 
+    // the node refuses it while the client is still sending
+    let large = json!({"key": "other", "value": "v".repeat(1_000_000)});
+    for _ in 0..30 {
+        let failure = app.fails("put", large.clone()).await;
+        assert!(failure.is("NOT_ALLOWED"), "{failure:?}");
+    }
+
     let other_ca = files.path("other/ca.crt");
     for (settings, code) in [
         (json!({}), Some("NOT_ALLOWED")),

@@ -262,7 +262,7 @@ class Transport:
                 scope.add(connection.interrupt)
             connection.socket.settimeout(patience)
             # a node that refuses a large body closes the connection, and its response says why
-            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
                 connection.socket.sendall(message)
         except BaseException as cause:
             exchange.abort(cause)
