@@ -195,7 +195,11 @@ async fn if_allowed<F: Future<Output = Response>>(
     let permit = login.map(|(login, token)| login.admit(&request, route, token));
     let permit = match permit.transpose() {
         Ok(permit) => permit,
-        Err(refusal) => return refusal.close().into_response(),
+        Err(refusal) => {
+            // a client that is still sending would get a reset instead of the response
+            let refusal = Box::pin(body::refuse_unread(request, refusal)).await;
+            return refusal.close().into_response();
+        }
     };
     if let Some(arrival) = arrival
         && let Err(refusal) = arrival.admit(
