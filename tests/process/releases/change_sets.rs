@@ -7,6 +7,12 @@ use test_support::{
     released::LATEST,
 };
 
+#[track_caller]
+fn announces_refusal(preview: &Ended) {
+    let expected = "would be refused: change sets need";
+    assert!(preview.err.contains(expected), "{preview:?}");
+}
+
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn change_sets_wait_for_the_last_node_and_survive_a_rollback() {
@@ -42,15 +48,12 @@ async fn change_sets_wait_for_the_last_node_and_survive_a_rollback() {
                 "{refused:?}"
             );
         }
+        announces_refusal(&run(console, 2, 0, sync.trim_end_matches(" --yes")).await);
         let before = jiff::Timestamp::now();
         run(released, 0, 0, sync).await;
-        let refused = run(
-            console,
-            0,
-            4,
-            &format!("revert --prefix to/ --before {before} --delete --incomplete --yes"),
-        )
-        .await;
+        let revert = format!("revert --prefix to/ --before {before} --delete --incomplete");
+        announces_refusal(&run(console, 2, 0, &format!("{revert} --dry-run")).await);
+        let refused = run(console, 0, 4, &format!("{revert} --yes")).await;
         assert!(
             refused.err.contains("use the console of 0.9.0"),
             "{refused:?}"
@@ -60,7 +63,11 @@ async fn change_sets_wait_for_the_last_node_and_survive_a_rollback() {
     run(console, 0, 0, "put from/k bad").await;
     run(console, 0, 0, &format!("{sync} --change-set job")).await;
 
+    let preview = run(console, 0, 0, "revert --change-set job").await;
+    assert!(!preview.err.contains("refused"), "{preview:?}");
+
     switch(2, &old.ringd).await;
+    announces_refusal(&run(console, 0, 0, "revert --change-set job").await);
     for asked in [0, 2] {
         let refused = run(console, asked, 4, "revert --change-set job --yes").await;
         assert!(
