@@ -8,7 +8,7 @@
 name: ringmaster
 
 x-node: &node
-  image: ringmaster:0.10.0
+  image: ringmaster:0.11.0
   # A new cluster is founded only when all seeds answer; a node skips its own name.
   # Compose restarts after every error, so a node that has left the cluster waits instead of exiting.
   command: [--bind=0.0.0.0, --data-dir=/var/lib/ringd, --wait-after-leave, "--seed-nodes=node-1:8081,node-2:8081,node-3:8081"]

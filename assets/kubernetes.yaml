@@ -104,7 +104,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: ringd
-          image: ringmaster:0.10.0
+          image: ringmaster:0.11.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -203,7 +203,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: update
-          image: ringmaster:0.10.0
+          image: ringmaster:0.11.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -7,7 +7,7 @@ name: null
 # A smaller size decommissions the last nodes, and deletes their claims once they have handed over their data.
 size: null
 
-image: ringmaster:0.10.0
+image: ringmaster:0.11.0
 # Of the update job, if `image` is older than the chart.
 jobImage: null
 

@@ -6,7 +6,10 @@ use semver::Version;
 
 pub const CURRENT: &str = env!("CARGO_PKG_VERSION");
 /// The oldest release whose nodes work beside those of this one.
-pub const PREVIOUS: Version = Version::new(0, 9, 0);
+///
+/// It is only for the refusal of older nodes. A check for what one release lacks names that release's version, or
+/// else the next release would inherit the check.
+pub const PREVIOUS: Version = Version::new(0, 10, 0);
 
 /// Sorts versions by their numbers, so that 0.10.0 follows 0.9.0. Any other text sorts first.
 pub fn sort_key(version: &str) -> Option<Version> {
@@ -31,21 +34,6 @@ pub fn upgrade_advice() -> String {
     )
 }
 
-/// The same for nodes of [`PREVIOUS`] whose cluster does not use data format 6 yet.
-pub fn rollback_window_advice() -> String {
-    format!(
-        "let all nodes run {PREVIOUS} until GET /api/v1/ring reports accepts_format_6, which takes an hour, \
-         or stop all nodes and then start them all with {CURRENT}"
-    )
-}
-
-/// Why a cluster with these nodes of the previous release begins no change set.
-pub fn change_set_refusal(older: impl Display) -> String {
-    format!(
-        "change sets need {CURRENT} on every node, but {PREVIOUS} runs on {older}: finish the upgrade, or use the console of {PREVIOUS} until then"
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,7 +44,7 @@ mod tests {
         assert!(sorted.is_sorted_by_key(|version| sort_key(version)));
         assert_eq!(
             sorted.map(is_too_old),
-            [false, true, true, false, false, false]
+            [false, true, true, true, false, false]
         );
         assert!(sort_key(CURRENT) > Some(PREVIOUS));
     }

@@ -21,7 +21,6 @@ use futures_util::{
     future::{LocalBoxFuture, join_all},
 };
 use reqwest::Method;
-use ringmaster_shared::api::feature::{DOCUMENT_PATH, Feature};
 use serde_json::{Value, json};
 use test_support::{
     client::{Api, Reply},
@@ -32,7 +31,7 @@ use test_support::{
 
 use crate::{
     driver::{Handle, Language},
-    relay::{Relays, Request},
+    relay::Relays,
 };
 
 pub struct Case {
@@ -96,14 +95,8 @@ pub async fn run(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) {
     let language = driver.language;
     let cases = groups.iter().copied().flatten();
     let cases = cases.filter(|case| !case.except.contains(&language));
-    let document: Value = cluster.api(0).get(DOCUMENT_PATH).await.expect("served");
-    let lacks_post_form = Feature::CONDITIONAL_PUT.is_in(&document) == Some(false);
     let results = join_all(cases.map(async |case| {
         let relays = Relays::start(&endpoints(cluster)).await;
-        if lacks_post_form {
-            // a node of the previous release refuses it, and the cases are about the write that follows
-            relays.ignore(Request::is_post_form);
-        }
         let scene = Scene {
             driver: driver.clone(),
             client: open(driver, &relays.endpoints, json!({})).await,

@@ -121,7 +121,7 @@ pub fn start_released(language: Language) -> Handle {
 /// A directory like `console/sdk`.
 pub fn released_clients() -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let archive = workspace().join("tests/process/contract/released_data/clients-0.9.0.tar.xz");
+    let archive = workspace().join("tests/process/contract/released_data/clients-0.10.0.tar.xz");
     let mut tar = process::command("tar");
     let status = tar.arg("-xJf").arg(archive).current_dir(&dir).status();
     assert!(status.expect("tar runs").success());

@@ -148,8 +148,6 @@ struct State {
     rule: Rule,
     /// Decides about the requests that `rule` passes.
     background: Rule,
-    /// These pass without a rule, and are not recorded.
-    is_ignored: fn(&Request) -> bool,
     requests: Vec<Request>,
     connections: usize,
     /// The node of each connection.
@@ -159,9 +157,6 @@ struct State {
 
 impl State {
     fn decide(&mut self, request: &mut Request) -> Action {
-        if (self.is_ignored)(request) {
-            return Action::Pass;
-        }
         self.requests.push(request.clone());
         match (self.rule)(request) {
             Action::Pass => (self.background)(request),
@@ -189,7 +184,6 @@ impl Relays {
             state: Arc::new(Mutex::new(State {
                 rule: Box::new(|_| Action::Pass),
                 background: Box::new(|_| Action::Pass),
-                is_ignored: |_| false,
                 requests: Vec::new(),
                 connections: 0,
                 open: HashMap::new(),
@@ -220,11 +214,6 @@ impl Relays {
     /// A second rule, for the requests that the first one passes. It stays when the first one is replaced.
     pub fn background(&self, rule: impl FnMut(&mut Request) -> Action + Send + 'static) {
         self.shared.state().background = Box::new(rule);
-    }
-
-    /// Passes all requests of one kind, whatever the rules, and does not record them.
-    pub fn ignore(&self, kind: fn(&Request) -> bool) {
-        self.shared.state().is_ignored = kind;
     }
 
     /// Treats the next requests of one kind so, in this order, and passes all others.

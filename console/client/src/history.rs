@@ -253,8 +253,6 @@ impl Client {
     }
 
     /// Removes the values of these keys from the journals of all members. It fails if a member may still have them.
-    ///
-    /// A node of 0.9.0 lists such members in `failed` instead.
     pub async fn purge_history(&self, keys: &Keys) -> Result<PurgeResponse> {
         self.write(|node| node.purge_history(keys)).await
     }

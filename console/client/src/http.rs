@@ -19,7 +19,6 @@ use tokio_rustls::rustls::crypto::CryptoProvider;
 use crate::{
     Error, ErrorKind, Outcome, Result,
     connection::{self, ConnectError, Stream, innermost, is_timeout},
-    node::PostForms,
     pool::{self, Body, Pools, SendError},
     tls::{self, Tls},
     token::Token,
@@ -85,7 +84,6 @@ pub struct Transport {
     token: Option<Token>,
     access: Access,
     names: Names,
-    pub post_forms: PostForms,
 }
 
 impl Transport {
@@ -121,7 +119,6 @@ impl Transport {
             token,
             access,
             names,
-            post_forms: PostForms::default(),
         })
     }
 

@@ -13,7 +13,7 @@ use futures_util::{
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use crate::{Client, Entry, Error, ErrorKind, Result, keys::found, queue::Kind, value::Versions};
+use crate::{Client, Entry, Error, Result, queue::Kind, value::Versions};
 
 /// Keys in byte order, each with what a quorum read has found.
 type Page = Vec<(String, Versions)>;
@@ -48,51 +48,28 @@ impl Client {
             let page = client.read_as(Kind::Items, |node| {
                 node.values(&prefix, cursor.as_deref(), is_whole)
             });
-            (page.await, client, prefix, cursor)
+            (page.await, client, prefix)
         };
         let first = read(self.clone(), prefix.to_owned(), cursor).boxed();
-        let parts = stream::try_unfold(Some(first), move |next| async move {
+        let pages = stream::try_unfold(Some(first), move |next| async move {
             let Some(next) = next else {
                 return Ok(None);
             };
-            let (page, client, prefix, cursor) = next.await;
-            Ok::<_, Error>(Some(match page {
-                Err(error) if error.kind() == ErrorKind::Unsupported => {
-                    (client.value_pages_in_batches(&prefix, cursor), None)
-                }
-                page => {
-                    let mut page = page?;
-                    let next = page.cursor.take().map(|cursor| {
-                        let mut task = JoinSet::new();
-                        task.spawn(read(client.clone(), prefix.clone(), Some(cursor.clone())));
-                        let page = async move {
-                            match task.join_next().await {
-                                Some(Ok(page)) => page,
-                                // the runtime of that task has ended
-                                _ => read(client, prefix, Some(cursor)).await,
-                            }
-                        };
-                        page.boxed()
-                    });
-                    (stream::iter([Ok(page.into_entries()?)]).boxed(), next)
-                }
-            }))
-        });
-        parts.try_flatten().boxed()
-    }
-
-    /// For a node of the previous release.
-    fn value_pages_in_batches(
-        &self,
-        prefix: &str,
-        cursor: Option<String>,
-    ) -> BoxStream<'static, Result<Page>> {
-        let pages = self.read_pages(self.pages(prefix, cursor)).map(|answers| {
-            let mut page = Page::new();
-            for (key, answer) in answers? {
-                page.extend(found(answer.parse())?.map(|versions| (key, versions)));
-            }
-            Ok(page)
+            let (page, client, prefix) = next.await;
+            let mut page = page?;
+            let next = page.cursor.take().map(|cursor| {
+                let mut task = JoinSet::new();
+                task.spawn(read(client.clone(), prefix.clone(), Some(cursor.clone())));
+                let page = async move {
+                    match task.join_next().await {
+                        Some(Ok(page)) => page,
+                        // the runtime of that task has ended
+                        _ => read(client, prefix, Some(cursor)).await,
+                    }
+                };
+                page.boxed()
+            });
+            Ok(Some((page.into_entries()?, next)))
         });
         pages.boxed()
     }

@@ -8,7 +8,6 @@ mod cluster;
 mod data;
 mod history;
 mod identity;
-mod post_form;
 mod top;
 mod waits;
 mod watch;
@@ -35,7 +34,6 @@ pub use self::{
     cluster::{EventMark, ObservationScope, Order},
     data::{BULK_PAGE, Condition, ListQuery, Mutation, PAGE_MAX},
     identity::Identity,
-    post_form::PostForms,
     watch::{Scope, Waited, WatchQuery},
 };
 use crate::{

@@ -20,7 +20,7 @@ use ringd_replication::replica::LocalReplica;
 use ringd_rpc::{
     accept::{
         accept,
-        handshake::{self, Caller, Handshake, HandshakeRefusal},
+        handshake::{self, Handshake},
     },
     lineage::ForkGuard,
     peers::handshake::{HEADER_NODE, HEADER_TARGET},
@@ -32,7 +32,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::dispatch::Dispatch;
-use crate::{Node, SharedNode, membership::older_members};
+use crate::{Node, SharedNode};
 
 pub use self::formation::FormationParts;
 
@@ -82,13 +82,6 @@ impl PeerServer {
         }))
     }
 
-    fn too_old(&self, caller: &Caller) -> Option<String> {
-        if caller.names_version {
-            return None;
-        }
-        older_members::known(&self.gossip()?, &caller.node_id, caller.generation)
-    }
-
     fn gossip(&self) -> Option<GossipHandle> {
         self.gossip.borrow().clone()
     }
@@ -116,19 +109,15 @@ impl PeerServer {
         ) {
             gossip.report_foreign_node(&caller_id, &theirs);
         }
-        if let Some(refusal) = caller.and_then(|caller| self.too_old(&caller)) {
-            let refusal = HandshakeRefusal::too_old(refusal);
-            return handshake.refuse(refusal, request.headers());
-        }
         let stop = self.stop.child_token();
         let dialled_by = dialled_by(request.headers());
         let accepted = || {
             if let (Some(node), Some(member)) = (self.node.upgrade(), dialled_by) {
                 node.observed.reached.lock().connected(member);
             }
-            Dispatch(self, stop.clone())
+            Dispatch(self)
         };
-        accept(&handshake, request, accepted, stop.clone())
+        accept(&handshake, request, accepted, stop)
     }
 }
 

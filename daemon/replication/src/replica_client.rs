@@ -21,7 +21,6 @@ use ringd_rpc::{
 };
 use ringmaster_shared::{
     id::{Epoch, NodeId},
-    release,
     topology::Topology,
 };
 use tokio::time::Instant;
@@ -278,12 +277,6 @@ impl ReplicaClient {
     pub fn member(&self, id: &NodeId) -> Option<MemberView> {
         let members = self.network.members();
         members.iter().find(|m| &m.state.id == id).cloned()
-    }
-
-    /// Whether the member runs the previous release, and so does not know the latest requests.
-    pub fn runs_previous_release(&self, id: &NodeId) -> bool {
-        let member = self.member(id);
-        member.is_some_and(|m| release::sort_key(&m.state.version) == Some(release::PREVIOUS))
     }
 
     /// Whether requests to this other node are worth sending.

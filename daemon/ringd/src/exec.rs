@@ -37,10 +37,8 @@ use crate::{
 pub const CHECK: &str = "check";
 /// The sentence of a successful check contains it. Nodes look for it, so it must stay.
 pub const CAN_START: &str = "can start";
-/// A check that a node has asked for also prints this line, without which the previous release unblocks its signals
-/// before the restart.
-pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
-/// It also prints this, and the PID of its parent. A wrapper script that forks would keep the port open for good.
+/// A check that a node has asked for also prints this, and the PID of its parent. A wrapper script that forks would
+/// keep the port open for good.
 pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
 /// And this, with its [`Start`] as JSON.
 pub const STARTS_AS: &str = "starts as ";

@@ -25,8 +25,6 @@ pub enum CodecError {
     Trailing(usize),
     #[error("frame contains an inconsistent topology")]
     Topology,
-    #[error("frame contains a topology of an older data format")]
-    OlderFormat,
 }
 
 /// A frame whose topologies are validated after decoding.
@@ -91,13 +89,9 @@ pub fn decode<F: Frame>(body: &[u8]) -> Result<F, CodecError> {
     if !rest.is_empty() {
         return Err(CodecError::Trailing(rest.len()));
     }
-    for topology in frame.topologies() {
-        if !topology.is_well_formed() {
-            return Err(CodecError::Topology);
-        }
-        if !topology.accepts_format_6 {
-            return Err(CodecError::OlderFormat);
-        }
+    let is_valid = |topology: &&Topology| topology.accepts_format_6 && topology.is_well_formed();
+    if !frame.topologies().iter().all(is_valid) {
+        return Err(CodecError::Topology);
     }
     Ok(frame)
 }
@@ -280,7 +274,7 @@ mod tests {
         assert_eq!(bytes.split_off(bytes.len() - 4), [6, 0, 0, 0]);
         for older in [&[0][..], &[2, 0], &[4, 0, 0], &[5, 0, 0]] {
             let decoded = decode::<ResponseFrame>(&[&bytes, older].concat());
-            assert_eq!(decoded.err(), Some(CodecError::OlderFormat), "{older:?}");
+            assert_eq!(decoded.err(), Some(CodecError::Topology), "{older:?}");
         }
     }
 }

@@ -269,7 +269,7 @@ pub enum Request {
         entries: Vec<(Key, WriteBallot)>,
         issued: Hlc,
     },
-    /// Where the receiver's log ends. The previous release does not know this request, nor those after it.
+    /// Where the receiver's log ends.
     LogPosition,
     /// Epoch-checked, before a `TombstoneDrop`. The receiver saves at which positions the replicas had stored those
     /// tombstones.

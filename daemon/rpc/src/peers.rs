@@ -10,7 +10,6 @@ mod error;
 pub mod handshake;
 mod pool;
 mod probe;
-mod release;
 #[cfg(test)]
 mod tests;
 
@@ -30,7 +29,6 @@ use ringd_base::time::unix_ms;
 use ringmaster_shared::{
     api::health::{PathFault, ProcessInfo},
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
-    release::rollback_window_advice,
 };
 use rustc_hash::FxHashMap;
 use tokio::{
@@ -62,11 +60,6 @@ pub trait AddressBook: Send + Sync + 'static {
     /// Whether `address` is the node's current one; checked before each call.
     fn is_at(&self, node: &NodeId, address: &str) -> bool {
         self.address_of(node).as_deref() == Some(address)
-    }
-
-    /// Why the node must not be used, if it is known to run an older release.
-    fn too_old(&self, _node: &NodeId) -> Option<String> {
-        None
     }
 }
 
@@ -104,8 +97,6 @@ pub struct RemotePeer {
     pub unix_ms: Option<u64>,
     pub written: Option<Written>,
     pub process: Option<Box<ProcessInfo>>,
-    /// False for the previous release, and for older ones.
-    pub names_version: bool,
 }
 
 /// Describes this node's store, for a handshake with the given member.
@@ -303,7 +294,6 @@ impl Peers {
     ) -> Result<Connection, PeerError> {
         self.note_set_back(opened.as_ref().err());
         let connection = opened?;
-        self.refuse_older_member(node, &connection)?;
         let peer = connection.peer().clone();
         if !self.inner.marks.accept(node, peer.written.as_ref()) {
             let why = format!("the data of {node} was set back to an earlier state");
@@ -411,7 +401,7 @@ impl Peers {
     }
 
     /// Sends one request to the node at `host:port`, over a connection of its own. For seeds, and
-    /// for members at new addresses. A node whose cluster is too old does not get it.
+    /// for members at new addresses.
     pub async fn call_address(
         &self,
         address: &str,
@@ -420,7 +410,6 @@ impl Peers {
     ) -> Result<(RemotePeer, Response), PeerError> {
         let deadline = Instant::now() + timeout;
         let visit = self.visit(address, timeout).await?;
-        visit.check_release(deadline - Instant::now()).await?;
         let response = visit.call(&request, deadline - Instant::now()).await?;
         Ok((visit.peer().clone(), response))
     }
@@ -548,13 +537,6 @@ pub fn fault(fault: Fault, address: &str, waited: Duration) -> PeerError {
             why: format!("cannot send the request: {error}"),
         },
         Fault::Closed | Fault::Lost => PeerError::Lost { address },
-        Fault::OlderFormat => PeerError::TooOld {
-            address,
-            why: format!(
-                "its cluster is still in the rollback window of an earlier upgrade: {}",
-                rollback_window_advice()
-            ),
-        },
         Fault::Full => PeerError::Full { address },
         Fault::Timeout => PeerError::Timeout {
             address,

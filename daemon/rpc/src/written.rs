@@ -19,11 +19,10 @@ use ringmaster_shared::id::{DirectoryId, Epoch, NodeId};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     pub position: LogPosition,
-    /// `None` from the previous release, which ignores this part too.
-    pub past: Option<Past>,
+    pub past: Past,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Past {
     pub epoch: Epoch,
     /// The data directory that the sender's ring lists for the receiver; `None` too if the receiver is not known.
@@ -41,22 +40,19 @@ impl Written {
         let (epoch, listed) = ring.unwrap_or_default();
         Some(Self {
             position: identity.log_position(lsn)?,
-            past: Some(Past {
+            past: Past {
                 epoch,
                 listed,
                 openings: identity.openings(),
-            }),
+            },
         })
     }
 }
 
 impl fmt::Display for Written {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = &self.position;
+        let (at, past) = (&self.position, &self.past);
         write!(f, "{} {} {}", at.store, at.lsn, at.generation)?;
-        let Some(past) = &self.past else {
-            return Ok(());
-        };
         let listed = past.listed.map_or("-".into(), |id| id.to_string());
         write!(f, " {} {listed}", past.epoch)?;
         let mut openings = past.openings.iter();
@@ -76,14 +72,11 @@ fn parse(text: &str) -> Option<Written> {
         let (generation, lsn) = (generation.parse().ok()?, lsn.parse().ok()?);
         Some(Opening { generation, lsn })
     };
-    let past = || {
-        Some(Past {
-            epoch: parts.next()?.parse().ok()?,
-            listed: parts.next()?.parse().ok(),
-            openings: parts.map_while(opening).collect(),
-        })
+    let past = Past {
+        epoch: parts.next()?.parse().ok()?,
+        listed: parts.next()?.parse().ok(),
+        openings: parts.map_while(opening).collect(),
     };
-    let past = past();
     Some(Written { position, past })
 }
 
@@ -158,9 +151,9 @@ impl WrittenMarks {
     }
 
     fn judge(&self, node: &NodeId, written: &Written, witness: Option<Witness>) -> bool {
-        let now = written.position;
-        let (saved, openings) = match witness.zip(written.past.as_ref()) {
-            Some((own, past)) if !own.may_be_replaced(past) => (own.saved, &past.openings[..]),
+        let (now, past) = (written.position, &written.past);
+        let (saved, openings) = match witness {
+            Some(own) if !own.may_be_replaced(past) => (own.saved, &past.openings[..]),
             _ => (None, &[][..]),
         };
         let mut marks = self.heard.lock();
@@ -207,16 +200,16 @@ mod tests {
     #[test]
     fn a_store_that_was_set_back_is_noticed() {
         let marks = WrittenMarks::default();
-        let accept = |text| marks.accept(&id("a"), Some(&written(text)));
+        let accept = |text| marks.accept(&id("a"), Some(&written(&format!("{text} 5 -"))));
         assert!(accept("10 1") && accept("12 1"));
         assert!(accept("11 1"), "late");
         assert!(!accept("11 2") && !accept("11 3"), "set back");
         assert!(accept("12 3") && accept("15 3") && !accept("14 4"));
         assert!(
-            marks.accept(&id("b"), Some(&written("3 1"))),
+            marks.accept(&id("b"), Some(&written("3 1 5 -"))),
             "another node"
         );
-        let mut new_store = written("1 5");
+        let mut new_store = written("1 5 5 -");
         new_store.position.store = DirectoryId::new(2);
         assert!(marks.accept(&id("a"), Some(&new_store)));
         assert!(marks.accept(&id("a"), None));
@@ -236,14 +229,12 @@ mod tests {
             // the ring has moved on without the witness
             ("500 3 6 - 3:99", true),
             ("500 3 6 000000000000000b 3:99", true),
-            // the previous release
-            ("500 3", true),
         ];
         for (text, is_current) in cases {
             let (saved, heard) = (WrittenMarks::default(), WrittenMarks::default());
-            assert!(heard.accept(&id("a"), Some(&written("100 2"))));
+            assert!(heard.accept(&id("a"), Some(&written("100 2 5 -"))));
             let verdicts = [
-                saved.judge(&id("a"), &written(text), Some(witness(Some("100 2")))),
+                saved.judge(&id("a"), &written(text), Some(witness(Some("100 2 5 -")))),
                 heard.judge(&id("a"), &written(text), Some(witness(None))),
             ];
             assert_eq!(verdicts, [is_current; 2], "{text}");

@@ -453,7 +453,7 @@ impl<A: Environment> Driver<A> {
     }
 
     /// The same ring with the next epoch, if a migration needs one: to list the data directories that formats 1 and 2
-    /// lack, and to fence off a member that starts with the previous release and the unmigrated topology.
+    /// lack, and to fence off a member that starts with an older release and the unmigrated topology.
     fn after_migration(&self, ring: &Topology, sightings: &[ObservedMember]) -> Option<Topology> {
         let is_up = |id: &NodeId| {
             let mut up = sightings.iter().filter(|s| s.status.is_reachable());
@@ -509,7 +509,7 @@ impl<A: Environment> Driver<A> {
         let members = self.environment.members();
         let mut observed = BTreeMap::new();
         let mut sightings = Vec::with_capacity(members.len());
-        // a seed of the previous release admits older nodes, whose join could never finish
+        // a seed of 0.10.0 admits nodes of 0.9.0, whose join could never finish
         let takes_part = |m: &MemberState| ring.contains(&m.id) || !release::is_too_old(&m.version);
         for m in members.iter().map(|m| &m.state).filter(|m| takes_part(m)) {
             let latest = (m.address.clone(), m.zone.clone(), m.status, m.lifecycle);

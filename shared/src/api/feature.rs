@@ -21,49 +21,8 @@ pub struct Feature {
 }
 
 impl Feature {
-    pub const CONDITIONAL_PUT: Self = Self {
-        input: "post /api/v1/data/{key}/put",
-        ability: "take a conditional write as a POST",
-    };
-    pub const CONDITIONAL_DELETE: Self = Self {
-        input: "post /api/v1/data/{key}/delete",
-        ability: "take a conditional delete as a POST",
-    };
-    pub const LISTED_VALUES: Self = Self {
-        input: "get /api/v1/data ?values",
-        ability: "list keys with their values",
-    };
-    pub const LISTING_WITHOUT_WAIT: Self = Self {
-        input: "get /api/v1/data ?whole",
-        ability: "list keys while a change set is applied",
-    };
-    pub const LIST_CHANGE_SETS: Self = Self::of_change_sets("get /api/v1/change-sets");
-    pub const BEGIN_CHANGE_SET: Self = Self::of_change_sets("post /api/v1/change-sets");
-    pub const UPLOAD_PLAN: Self =
-        Self::of_change_sets("post /api/v1/change-sets/{id}/parts/{part}");
-    pub const READ_PLAN: Self = Self::of_change_sets("get /api/v1/change-sets/{id}/parts/{part}");
-    pub const COMMIT_CHANGE_SET: Self =
-        Self::of_change_sets("post /api/v1/change-sets/{id}/commit");
-    pub const ABORT_CHANGE_SET: Self = Self::of_change_sets("post /api/v1/change-sets/{id}/abort");
-
     /// Each feature is a constant of this type, and is listed here.
-    pub const ALL: &[Self] = &[
-        Self::CONDITIONAL_PUT,
-        Self::CONDITIONAL_DELETE,
-        Self::LISTED_VALUES,
-        Self::LISTING_WITHOUT_WAIT,
-        Self::LIST_CHANGE_SETS,
-        Self::BEGIN_CHANGE_SET,
-        Self::UPLOAD_PLAN,
-        Self::READ_PLAN,
-        Self::COMMIT_CHANGE_SET,
-        Self::ABORT_CHANGE_SET,
-    ];
-
-    const fn of_change_sets(input: &'static str) -> Self {
-        let ability = "work with change sets";
-        Self { input, ability }
-    }
+    pub const ALL: &[Self] = &[];
 
     /// Whether the node with this document has the feature. `None` if that is not an `OpenAPI` document.
     pub fn is_in(self, document: &Value) -> Option<bool> {

@@ -1,6 +1,6 @@
 //! `GET /api/v1/figures`: the figures of all members, from one node.
 //!
-//! They do not travel with gossip: nodes of the previous release reject a packet with further fields.
+//! They do not travel with gossip: nodes reject a packet with further fields.
 
 use std::collections::BTreeMap;
 

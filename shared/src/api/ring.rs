@@ -20,12 +20,6 @@ pub struct RingResponse {
     /// Replicas by partition, as indexes into `nodes`, the primary first.
     pub table: Table,
     pub transition: Option<TransitionInfo>,
-    /// Whether writes may have a `ttl`.
-    #[serde(default)]
-    pub accepts_deadlines: bool,
-    /// Whether plain and conditional writes of one key are linearizable together.
-    #[serde(default)]
-    pub accepts_anchors: bool,
     /// Whether the cluster uses data format 6, in which later writes hide a failed one.
     #[serde(default)]
     pub accepts_format_6: bool,
@@ -154,8 +148,6 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
                 .count(),
             target: t.target.clone(),
         }),
-        accepts_deadlines: true,
-        accepts_anchors: true,
         accepts_format_6: topology.accepts_format_6,
         has_redis_databases: topology.has_redis_databases,
     }

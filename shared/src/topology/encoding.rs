@@ -1,7 +1,6 @@
 //! The formats of a topology: binary for messages between nodes and for the digest, and text for `identity.json`.
 //!
-//! Both always say data format 6. Both also read the older formats, so that a node can migrate its own topology, and
-//! name the reason why it refuses that of a peer.
+//! Both always say data format 6. Both also read the older formats, so that a node can migrate its own topology.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -31,24 +30,10 @@ enum Rest<Change, Listed> {
     WithFormat6(Option<Change>, Listed, bool),
 }
 
-/// The previous release reads all three flags, and would refuse TTLs after a rollback without them.
-#[derive(Serialize)]
-struct Text<'a> {
-    #[serde(flatten, serialize_with = "Topology::serialize")] // the derived function
-    topology: &'a Topology,
-    accepts_deadlines: bool,
-    accepts_anchors: bool,
-}
-
 impl Serialize for Topology {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            let text = Text {
-                topology: self,
-                accepts_deadlines: true,
-                accepts_anchors: true,
-            };
-            return text.serialize(serializer);
+            return Self::serialize(self, serializer); // the derived function
         }
         let change = self.transition.as_ref();
         let binary = Binary {
@@ -129,9 +114,7 @@ mod tests {
             let bytes = postcard::to_stdvec(&topology).expect("encodes");
             assert_eq!(postcard::from_bytes(&bytes), Ok(topology.clone()));
             let text = serde_json::to_string(&topology).expect("encodes");
-            for flag in ["accepts_deadlines", "accepts_anchors", "accepts_format_6"] {
-                assert!(text.contains(&format!("\"{flag}\":true")), "{text}");
-            }
+            assert!(text.contains("\"accepts_format_6\":true"), "{text}");
             let read: Topology = serde_json::from_str(&text).expect("decodes");
             assert_eq!(read, topology);
         }

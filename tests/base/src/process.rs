@@ -55,12 +55,22 @@ fn catch_ignored_signals() {
     }
 }
 
-/// `target/<profile>`.
+/// `target/<profile>`, which has the binaries.
 pub fn profile_dir() -> PathBuf {
     let program = env::current_exe().expect("the test knows its own path");
     let dir = program.parent().expect("a directory");
     let above_deps = dir.parent().filter(|_| dir.ends_with("deps"));
-    Path::to_owned(above_deps.unwrap_or(dir))
+    let dir = above_deps.unwrap_or(dir);
+    // .ci/run keeps all but the binaries outside the clone
+    let build_dir = env::var_os("CARGO_BUILD_BUILD_DIR");
+    match build_dir.and_then(|build_dir| dir.strip_prefix(build_dir).ok()) {
+        Some(profile) => Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../target")
+            .join(profile)
+            .canonicalize()
+            .expect("the binaries are built"),
+        None => dir.to_owned(),
+    }
 }
 
 /// Panics unless this program is installed.

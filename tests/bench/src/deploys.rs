@@ -4,24 +4,21 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use anyhow::ensure;
 use ringmaster_client::Client;
-use tokio::time::sleep;
+use test_support::cluster::Cluster;
 
 use crate::{
     backup::{Run, ringmaster_run},
     ringd::{NODES, target_of},
 };
-use test_support::cluster::Cluster;
 
 const SMALL_KEYS: usize = 400;
 const SMALL_TURNS: usize = 31;
 const LARGE_TURNS: usize = 3;
-/// The previous release takes changes without such a pause for one deploy.
-const PAUSE: Duration = Duration::from_secs(3);
 
 struct Site {
     cluster: Cluster,
@@ -34,9 +31,6 @@ pub async fn run(keys: usize, programs: &[&Path], dir: &Path) -> anyhow::Result<
     for ringd in programs {
         let mut cluster = Cluster::empty();
         cluster.set_program(ringd);
-        // the previous release needs it for a revert
-        cluster.set_env("RINGD_HISTORY_PREFIXES", "large/");
-        cluster.set_env("RINGD_HISTORY_BYTES", "1GiB");
         cluster.form(NODES).await;
         let (console, dir) = (ringd.with_file_name("ringmaster"), dir.to_owned());
         sites.push(Site {
@@ -58,9 +52,7 @@ pub async fn run(keys: usize, programs: &[&Path], dir: &Path) -> anyhow::Result<
     }
     for version in 1..=LARGE_TURNS {
         for (at, site) in sites.iter().enumerate() {
-            sleep(PAUSE).await;
             syncs[at].push(site.sync("large/", keys, version).await?);
-            sleep(PAUSE).await;
             let revert = site
                 .console(&["revert", "--prefix=large/", "--yes"])
                 .await?;

@@ -9,7 +9,7 @@ use crate::relay::{Action, Request, error, response};
 
 super::cases![
     many_keys_are_read_in_batches except Rust,
-    a_prefix_takes_one_request_or_batches_beside_the_previous_release,
+    a_prefix_takes_one_request,
     a_key_that_fails_in_its_batch_is_read_alone except Rust,
 ];
 
@@ -34,18 +34,10 @@ async fn store_many(scene: &Scene) -> Vec<Value> {
     (0..300).map(|n| json!([key(n), n])).collect()
 }
 
-async fn a_prefix_takes_one_request_or_batches_beside_the_previous_release(scene: &Scene) {
+async fn a_prefix_takes_one_request(scene: &Scene) {
     let (all, prefix) = (json!(store_many(scene).await), json!({"key": scene.key}));
-    assert_eq!(scene.client.ok("items", prefix.clone()).await, all);
-    assert!(scene.relays.seen(Request::is_batch).is_empty());
-
-    let older = json!({"paths": {"/api/v1/data": {"get": {}}}}).to_string();
-    scene.relays.rule(move |request| match &request.head {
-        head if head.contains("values=true") => Action::Respond(error(400, "BAD_REQUEST", "")),
-        head if head.contains("openapi.json") => Action::Respond(response(200, "", &older)),
-        _ => Action::Pass,
-    });
     assert_eq!(scene.client.ok("items", prefix).await, all);
+    assert!(scene.relays.seen(Request::is_batch).is_empty());
 }
 
 async fn many_keys_are_read_in_batches(scene: &Scene) {

@@ -100,7 +100,6 @@ async fn one_conditional_write_wins(scene: &Scene) {
     assert_eq!(scene.stored().await, None);
 }
 
-/// A node of the previous release refuses the POST form, and closes the connection while the body is on its way.
 async fn a_large_conditional_write_succeeds(scene: &Scene) {
     let client = scene.open(json!({"endpoints": scene.nodes})).await;
     let create = json!({"key": scene.key, "value": "v".repeat(1_000_000), "if_absent": true});

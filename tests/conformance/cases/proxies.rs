@@ -3,12 +3,11 @@
 use serde_json::{Value, json};
 
 use super::Scene;
-use crate::relay::{Action, Request, error};
+use crate::relay::{Action, Request};
 
 super::cases![
     an_update_counts_once_behind_a_proxy,
     a_repeated_release_is_no_loss,
-    a_node_without_the_post_form_gets_put_and_delete,
 ];
 
 async fn an_update_counts_once_behind_a_proxy(scene: &Scene) {
@@ -26,18 +25,4 @@ async fn a_repeated_release_is_no_loss(scene: &Scene) {
     scene.relays.script(Request::is_delete, [Action::FailOver]);
     assert_eq!(block.ask("exit").await, Value::Null);
     assert_eq!(scene.stored().await, None);
-}
-
-/// Only the previous release needs this.
-async fn a_node_without_the_post_form_gets_put_and_delete(scene: &Scene) {
-    let no_route = Action::Respond(error(404, "NOT_FOUND", ""));
-    scene.relays.always(Request::is_post_form, no_route);
-    let create = json!({"key": scene.key, "value": 1, "if_absent": true});
-    let created = scene.client.ok("put", create.clone()).await;
-    let again = scene.client.fails("put", create).await;
-    assert!(again.is("PRECONDITION_FAILED"), "{again:?}");
-    let delete = json!({"key": scene.key, "if_match": created["context"]});
-    scene.client.ok("delete", delete).await;
-    assert_eq!(scene.stored().await, None);
-    assert_eq!(scene.relays.seen(Request::is_post_form).len(), 1);
 }

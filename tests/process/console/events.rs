@@ -2,7 +2,6 @@
 
 use std::{fs::OpenOptions, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
 
-use ringmaster_ops::doctor::timeline::{self, Present};
 use ringmaster_shared::event::{Details, Event, EventCode};
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
@@ -113,8 +112,7 @@ async fn an_outage_across_a_restart_of_all_nodes_is_one_line() {
     succeeds(&all[..1], &["put", "k", "v"]).await;
     events_with(&all, &[EventCode::HintsStored]).await;
     cluster.nodes[1].kill9();
-    let lost = events_with(&all, &[EventCode::QuorumLost]).await;
-    let lost = lost.iter().rfind(|e| e.code == EventCode::QuorumLost);
+    events_with(&all, &[EventCode::QuorumLost]).await;
     cluster.nodes[0].stop().await;
     for i in 0..3 {
         let seed = cluster.seed((i + 1) % 3);
@@ -122,14 +120,10 @@ async fn an_outage_across_a_restart_of_all_nodes_is_one_line() {
     }
     cluster.agree().await;
     events_with(&all, &[EventCode::HintsReplayed]).await;
-    eventually("the outage has ended", GENEROUS, async || {
-        let events = events_with(&all, &[]).await;
-        let entries = timeline::fold(&events, [], &Present::default());
-        let outage = entries
-            .iter()
-            .find(|e| e.reports().any(|r| Some(r) == lost));
-        let has_length = outage.is_some_and(|e| e.sentence.starts_with("Quorum was lost for "));
-        holds(has_length, format!("{outage:?}"))
-    })
-    .await;
+    let mut console = open(&all);
+    console.press("6");
+    console.wait_for("the end of the outage", GENEROUS, |s| {
+        s.contains("Quorum was lost for ")
+    });
+    quits(&mut console);
 }

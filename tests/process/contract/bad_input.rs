@@ -17,7 +17,7 @@ const LATIN: &str = "content-type: application/json; charset=latin1\r\n";
 const ABSENT: &str = "if-none-match: *\r\ncontent-type: application/json\r\n";
 const PUT_OK: &[u8] = b"{\"value\": 1}";
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: ringmaster-peer/1\r\n\
-    x-ring-node: node-x\r\nx-ring-generation: 1\r\nx-ring-format-6: 1\r\n\
+    x-ring-node: node-x\r\nx-ring-generation: 1\r\nx-ring-version: 1.0.0\r\n\
     x-ring-directory: 0123456789abcdef\r\n";
 
 type Case<'a> = (&'a str, &'a str, &'a str, &'a [u8], ErrorCode);
@@ -251,7 +251,7 @@ async fn peers_of_another_cluster_or_for_another_node() {
     let mut cluster = Cluster::start(1).await;
     let foreign = format!("{UPGRADE}x-ring-cluster: 0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111\r\n");
     let misaddressed = format!("{UPGRADE}x-ring-target: node-9\r\n");
-    let nameless = "connection: upgrade\r\nupgrade: ringmaster-peer/1\r\nx-ring-format-6: 1\r\n";
+    let nameless = "connection: upgrade\r\nupgrade: ringmaster-peer/1\r\nx-ring-version: 1.0.0\r\n";
     let newer = UPGRADE.replace("peer/1", "peer/99");
     let peer = |headers, code| ("GET", "/internal/peer", headers, b"" as &[u8], code);
     let cases: [Case; 4] = [

@@ -3,6 +3,9 @@
 //! Each `format-N.tar.xz` contains the data of three nodes, of which node-3 had missed the last 40 writes.
 //! In format 1, node-1 was stopped and the others were killed. A later release with the same format has
 //! `format-N-by-VERSION.tar.xz`. Each `files-VERSION.tar.xz` has a backup and a bundle of that version's cluster.
+//!
+//! The nodes of `format-6-in-change-set.tar.xz` ran 0.10.0, and were killed while they applied a change set.
+//! `files-in-change-set.tar.xz` has an undo backup and two revert plans for that cluster.
 
 use std::path::Path;
 
@@ -18,7 +21,7 @@ use test_support::{
     binaries::binaries,
     client::Api,
     cluster::Cluster,
-    command::{endpoints, ringmaster},
+    command::{endpoints, ringmaster, succeeds},
     dashboard::{COLUMNS, ROWS},
     node::Node,
     process,
@@ -96,7 +99,7 @@ async fn check_sessions(api: &Api) {
         .await
         .expect("a quorum");
     let deadline = long["expires_at"].as_str().unwrap_or_default();
-    assert!(("2035-12-01".."2036-01-07").contains(&deadline), "{long}");
+    assert!(("2035-12-01".."2036-01-09").contains(&deadline), "{long}");
     assert_eq!(api.value("session:short").await.expect("a quorum"), None);
 }
 
@@ -149,10 +152,8 @@ pub async fn take_lock(api: &Api, key: &str) -> anyhow::Result<u64> {
 async fn check_tokens_and_ttls(cluster: &Cluster) {
     for (id, api) in cluster.named_apis() {
         let ring: Value = api.get("/api/v1/ring").await.expect("a ring");
-        // a console of 0.9.0 refuses TTLs and restores without these
-        for flag in ["accepts_deadlines", "accepts_anchors", "accepts_format_6"] {
-            assert_eq!(ring[flag], true, "{flag} on {id}");
-        }
+        // a console of 0.10.0 refuses restarts and restores without it
+        assert_eq!(ring["accepts_format_6"], true, "on {id}");
         let lock = take_lock(&api, &format!("lock:{id}")).await;
         lock.expect("a conditional write");
         let key = format!("expiring:{id}");
@@ -288,13 +289,57 @@ async fn data_directories_of_0_9_0_are_complete_with_their_key_history() {
     open_with_history("format-6-by-0.9.0.tar.xz").await;
 }
 
-async fn open_with_history(archive: &str) {
+#[tokio::test]
+async fn data_directories_of_0_10_0_are_complete_with_their_change_sets() {
+    let cluster = open_with_history("format-6-by-0.10.0.tar.xz").await;
+    let all = endpoints(&cluster);
+    check(&all, "config/", "a=2 c=2").await;
+    for (name, keys) in [("third", "a=2 c=2"), ("second", "a=1 b=1")] {
+        succeeds(&all, &["revert", "--change-set", name, "--yes"]).await;
+        check(&all, "config/", keys).await;
+    }
+}
+
+#[tokio::test]
+async fn an_unfinished_change_set_an_undo_backup_and_plans_of_0_10_0_take_effect() {
+    let mut cluster = unpack_nodes("format-6-in-change-set.tar.xz");
+    let flags = ["--history-prefixes=timed/", "--history-max-age=3650d"];
+    (0..3).for_each(|node| start(&mut cluster, node, &flags));
+    cluster.agree().await;
+    let (all, files) = (endpoints(&cluster), unpack("files-in-change-set.tar.xz"));
+    let file = |name: &str| files.path().join(name).display().to_string();
+
+    let undo = file("undo/undo-2027-01-10T104632Z");
+    succeeds(&all, &["restore", &undo, "--overwrite", "--yes"]).await;
+    check(&all, "plain/", "a=1 b=1").await;
+    succeeds(&all, &["revert", "--apply", &file("to-a-time.jsonl")]).await;
+    check(&all, "timed/", "a=1 b=1").await;
+    succeeds(&all, &["revert", "--apply", &file("of-a-change-set.jsonl")]).await;
+    check(&all, "named/", "a=1").await;
+
+    eventually("the change set is complete", GENEROUS, async || {
+        let listed = ringmaster(&all, &["list", "many/", "--values"]).await;
+        same("keys", &listed.out.lines().count(), &3000)
+    })
+    .await;
+    succeeds(&all, &["revert", "--change-set", "unfinished", "--yes"]).await;
+    check(&all, "many/", "").await;
+}
+
+async fn check(all: &[String], prefix: &str, expected: &str) {
+    let listed = succeeds(all, &["list", prefix, "--values"]).await.out;
+    let listed = listed.replace(prefix, "").replace('\t', "=");
+    assert_eq!(listed.trim_end().replace('\n', " "), expected);
+}
+
+async fn open_with_history(archive: &str) -> Cluster {
     let flags = ["--history-prefixes=user:", "--history-max-age=3650d"];
     let cluster = open_format_6(archive, &flags).await;
     let ended = ringmaster(&endpoints(&cluster), &["history", "user:010", "--diff"]).await;
     for text in ["value 10", "delete", "Python-urllib"] {
         assert!(ended.out.contains(text), "{text}: {ended:?}");
     }
+    cluster
 }
 
 async fn open_format_6(archive: &str, flags: &[&str]) -> Cluster {
@@ -357,6 +402,14 @@ async fn the_backup_of_0_9_0_restores() {
     check_redis_keys(&cluster).await;
 }
 
+#[tokio::test]
+async fn the_backup_of_0_10_0_restores() {
+    let cluster = restore("files-0.10.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+    check_redis_keys(&cluster).await;
+    check(&endpoints(&cluster), "config/", "a=2 c=2").await;
+}
+
 async fn restore(archive: &str) -> Cluster {
     let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
@@ -380,6 +433,7 @@ fn the_released_bundles_open() {
     open_bundle("files-0.7.0.tar.xz");
     open_bundle("files-0.8.0.tar.xz");
     open_bundle("files-0.9.0.tar.xz");
+    open_bundle("files-0.10.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {

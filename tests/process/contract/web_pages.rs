@@ -7,7 +7,7 @@ use test_support::{cluster::Cluster, raw};
 
 const FOREIGN: &str = "origin: http://example.org\r\n";
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: ringmaster-peer/1\r\n\
-    x-ring-node: node-9\r\nx-ring-generation: 5\r\nx-ring-format-6: 1\r\n\
+    x-ring-node: node-9\r\nx-ring-generation: 5\r\nx-ring-version: 1.0.0\r\n\
     x-ring-directory: 0123456789abcdef\r\n";
 
 /// Sends a request with exactly these headers. Returns the status and the error code.

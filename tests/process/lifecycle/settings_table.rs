@@ -410,11 +410,7 @@ async fn run_cell(row: Row, column: Column, count: usize) {
         Column::Upgrade => start_with(count, &LATEST.programs().ringd).await,
         _ => start(count).await,
     };
-    let mut edit = Edit::new(row, &cluster.nodes[count - 1], &cluster.nodes[0].address());
-    if column == Column::Rollback {
-        // the latest release would refuse a setting that it does not know
-        edit.text = edit.text.replace("new_cluster = true", "");
-    }
+    let edit = Edit::new(row, &cluster.nodes[count - 1], &cluster.nodes[0].address());
     let mut cell = Cell {
         row,
         column,

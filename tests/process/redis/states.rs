@@ -270,16 +270,7 @@ async fn mixed() -> Table {
 #[tokio::test]
 #[ignore = "needs redis-server and the released binaries"]
 async fn a_node_of_the_latest_release() {
-    let refusals = Refusals {
-        rows: &["stores_console_sync"],
-        texts: &["change sets need"],
-    };
-    let table = mixed().await;
-    for key in table.run(refusals).await {
-        let copy = format!("{key}-copy:");
-        let listed = succeeds(&endpoints(&table.cluster), &["list", &copy]).await;
-        assert_eq!(listed.out, "");
-    }
+    mixed().await.passes(Refusals::default()).await;
 }
 
 #[tokio::test]

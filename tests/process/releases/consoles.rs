@@ -110,12 +110,9 @@ impl<'a> Console<'a> {
         }
         let sync = ["sync", "--prefix", "to/", "--from-prefix", "from/"];
         self.prints(&sync, "to/k").await;
-        // today's console applies it only as a change set
-        if self.program != binaries().ringmaster {
-            let undo = ["--yes", "--undo-dir", &self.file("undo")];
-            self.ok(&[&sync[..], &undo].concat()).await;
-            self.prints(&["get", "to/k"], "from/").await;
-        }
+        let undo = ["--yes", "--undo-dir", &self.file("undo")];
+        self.ok(&[&sync[..], &undo].concat()).await;
+        self.prints(&["get", "to/k"], "from/").await;
         self.ok(&["del", "--prefix", "to/", "--yes"]).await;
         assert_eq!(self.ok(&["list", "to/"]).await, "");
         // a key that was never written, then one that was deleted

@@ -7,7 +7,6 @@ use std::{
 
 use reqwest::Method;
 use ringmaster_shared::release;
-use serde_json::json;
 use test_support::{
     binaries::{binaries, install},
     cluster::Cluster,
@@ -16,8 +15,6 @@ use test_support::{
     restarts::KEYS,
     wait::{GENEROUS, eventually, holds},
 };
-
-use crate::contract::released_data::{check_cluster, identity_file, start, unpack_nodes};
 
 const RESTART: [&str; 3] = ["restart", "--rolling", "--yes"];
 
@@ -106,6 +103,19 @@ async fn no_node_starts_beside_an_older_cluster() {
     cluster.reads_seeded_keys(2).await;
 }
 
+/// The seed runs the latest release, which serves beside the older node.
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn no_node_starts_while_the_upgrade_before_is_unfinished() {
+    let mut cluster = Cluster::empty();
+    cluster.set_program(&LATEST.programs().ringd);
+    cluster.form(2).await;
+    cluster.set_program(&TOO_OLD.programs().ringd);
+    cluster.add(&cluster.seed(0)).await;
+    cluster.agree().await;
+    refuses_to_start(&mut cluster, 1, &release::upgrade_advice()).await;
+}
+
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn an_upgraded_cluster_refuses_an_older_binary_and_an_older_node() {
@@ -139,71 +149,4 @@ async fn an_upgraded_cluster_refuses_an_older_binary_and_an_older_node() {
     cluster.nodes[0].clear_log();
     cluster.run(0, &cluster.seed(1)).await;
     cluster.nodes[0].prints("[TOO_OLD]").await;
-}
-
-/// The last node starts with the latest release and its old format, and must follow the others.
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn no_node_migrates_beside_a_cluster_in_its_rollback_window() {
-    let mut cluster = unpack_nodes("format-5.tar.xz");
-    for index in 0..3 {
-        cluster.nodes[index].set_program(LATEST.programs().ringd);
-        start(&mut cluster, index, &[]);
-    }
-    cluster.agree().await;
-    let ended = refused_restart(&cluster, &binaries().ringmaster).await;
-    assert!(
-        ended.code == Some(4) && prints(&ended, "accepts_format_6"),
-        "{ended:?}"
-    );
-    eventually("the ring has the new ports", GENEROUS, async || {
-        let ring = identity_file(&cluster.nodes[0])?["identity"]["topology"].take();
-        holds(
-            ring["members"][1]["address"] == cluster.nodes[1].address(),
-            "not yet",
-        )
-    })
-    .await;
-    refuses_to_start(&mut cluster, 0, &release::rollback_window_advice()).await;
-
-    for node in &mut cluster.nodes[1..] {
-        assert!(node.stop().await.success());
-    }
-    cluster.nodes[1].set_program(binaries().ringd.clone());
-    for index in 0..2 {
-        start(&mut cluster, index, &[]);
-    }
-    cluster.write(0, "migrated", &json!(1), GENEROUS).await;
-    start(&mut cluster, 2, &[]);
-    eventually("the last node uses format 6", GENEROUS, async || {
-        let ring: serde_json::Value = cluster.api(2).get("/api/v1/ring").await?;
-        holds(ring["accepts_format_6"] == true, "it does not")
-    })
-    .await;
-    check_cluster(&mut cluster).await;
-}
-
-/// The two would order conditional writes differently, and no epoch separates them.
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn a_migrated_node_and_an_unmigrated_one_are_no_quorum() {
-    let mut cluster = unpack_nodes("format-2.tar.xz");
-    start(&mut cluster, 0, &[]);
-    assert!(cluster.nodes[0].responds().await);
-    cluster.nodes[1].set_program(LATEST.programs().ringd);
-    start(&mut cluster, 1, &[]);
-    eventually("both nodes refuse writes", GENEROUS, async || {
-        for index in 0..2 {
-            let reply = cluster.api(index).put("refused", &json!(1)).await?;
-            let is_refused = reply.status == 503 && reply.text().contains("has not migrated");
-            holds(is_refused, reply.text())?;
-        }
-        Ok(())
-    })
-    .await;
-
-    assert!(cluster.nodes[1].stop().await.success());
-    cluster.nodes[1].set_program(binaries().ringd.clone());
-    (1..3).for_each(|index| start(&mut cluster, index, &[]));
-    check_cluster(&mut cluster).await;
 }

@@ -24,6 +24,8 @@ use test_support::{
     wait::{GENEROUS, eventually, holds},
 };
 
+use super::change_sets::{Deploys, deployed};
+
 const CHANGELOG: &str = include_str!("../../../CHANGELOG.md");
 /// Where the changelog installs the programs, below the root of a [`Machine`].
 const BIN: &str = "usr/local/bin";
@@ -71,6 +73,37 @@ impl Machine {
             variables.map(|(name, file)| (name, files.path(file).display().to_string()))
         };
         self.access.iter().flat_map(with).collect()
+    }
+
+    /// Runs `restart` beside deploys and their reverts, none of which may fail, and a reader that may see no mixture.
+    async fn deploy_during(
+        &self,
+        cluster: &Cluster,
+        name: &str,
+        restart: impl Future<Output = ()>,
+    ) {
+        let (all, apis) = (endpoints(cluster), cluster.apis());
+        let (deploys, is_over) = (Deploys::new(self.credentials()), AtomicBool::new(false));
+        let consoles = [LATEST.programs().ringmaster, binaries().ringmaster.clone()];
+        deploys.deploy(&consoles[0], &all, name).await;
+        let deployer = async {
+            for round in (0..).take_while(|_| !is_over.load(Relaxed)) {
+                let bad = format!("{name}-{round}");
+                deploys.deploy(&consoles[round % 2], &all, &bad).await;
+                deploys.revert(&consoles[round / 2 % 2], &all, &bad).await;
+            }
+        };
+        let reader = async {
+            while !is_over.load(Relaxed) {
+                // a listing fails if a deploy comes between its pages
+                drop(deployed(&apis).await);
+            }
+        };
+        tokio::join!(deployer, reader, async {
+            restart.await;
+            is_over.store(true, Relaxed);
+        });
+        assert_eq!(deployed(&apis).await.expect("listed"), name);
     }
 
     async fn roll_back(&self, cluster: &Cluster, to: &Binaries) {
@@ -164,14 +197,16 @@ async fn upgrade_and_roll_back(access: Option<AccessFiles>) {
     all_run(&cluster, &released.ringd).await;
 
     let before = cluster.statuses().await;
-    Box::pin(counters.survive(&cluster, machine.upgrade(&cluster))).await;
+    let upgrade = machine.deploy_during(&cluster, "up", machine.upgrade(&cluster));
+    Box::pin(counters.survive(&cluster, upgrade)).await;
     restarted_with_data(&mut cluster, &before).await;
     all_run(&cluster, &binaries().ringd).await;
     let reply = cluster.api(0).put_expiring("session", 3600).await;
     assert_eq!(reply.expect("a response").status, 200);
 
     let before = cluster.statuses().await;
-    Box::pin(counters.survive(&cluster, machine.roll_back(&cluster, &released))).await;
+    let rollback = machine.deploy_during(&cluster, "back", machine.roll_back(&cluster, &released));
+    Box::pin(counters.survive(&cluster, rollback)).await;
     restarted_with_data(&mut cluster, &before).await;
     all_run(&cluster, &released.ringd).await;
     let api = cluster.api(0);

@@ -232,8 +232,8 @@ impl Node {
             command.arg(format!("--bind={ip}"));
             command.arg(format!("--advertise={}", self.address()));
         }
+        // spares the founder its wait; tests with their own binary set it in a config file, which this would override
         if self.program.is_none() {
-            // spares the founder its wait; the previous release has none
             command.env("RINGD_NEW_CLUSTER", "true");
         }
         let child = command

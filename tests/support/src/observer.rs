@@ -20,7 +20,6 @@ use ringmaster_shared::{
     id::ClusterId,
     json_text::JsonText,
     key::Key,
-    release,
     version::VersionVector,
 };
 use serde_json::{Value, json};
@@ -327,9 +326,7 @@ async fn node_end(node: &str, api: &Api) -> anyhow::Result<NodeState> {
     let status = api.status().await?;
     let members = api.members().await?;
     let ring = api.ring().await?;
-    // the previous release lacks this metric
-    let has_open_proposals = status.node.version == release::CURRENT
-        && api.metric_sum("ringd_storage_open_proposals").await? > 0.0;
+    let has_open_proposals = api.metric_sum("ringd_storage_open_proposals").await? > 0.0;
     Ok(NodeState {
         node: node.to_owned(),
         cluster: status.cluster.cluster_id,

@@ -7,10 +7,10 @@ pub struct Release {
     commit: &'static str,
 }
 
-/// 0.9.0, the only release that works beside today's binaries.
-pub const LATEST: Release = Release { commit: "4c8e373" };
-/// 0.8.0, which today's nodes refuse.
-pub const TOO_OLD: Release = Release { commit: "e19edea" };
+/// 0.10.0, the only release that works beside today's binaries.
+pub const LATEST: Release = Release { commit: "cd46192" };
+/// 0.9.0, which today's nodes refuse.
+pub const TOO_OLD: Release = Release { commit: "4c8e373" };
 
 impl Release {
     pub fn programs(self) -> Binaries {

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use ringmaster_shared::api::{
-    change_sets::{
-        AbortRequest, BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, CommitRequest,
-        PATH, PartResponse, UploadRequest, UploadResponse,
-    },
-    feature::Feature,
+use ringmaster_shared::api::change_sets::{
+    AbortRequest, BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, CommitRequest,
+    PATH, PartResponse, UploadRequest, UploadResponse,
 };
 
 use super::{Node, PATIENT_TIMEOUT, encode, get, path};
@@ -25,13 +22,11 @@ impl Node<'_> {
             ("limit", query.limit.map(|limit| limit.to_string())),
         ];
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
-        let response = patient.call(get(path(PATH, &parameters))).await;
-        self.using(Feature::LIST_CHANGE_SETS, response).await
+        patient.call(get(path(PATH, &parameters))).await
     }
 
     pub async fn begin_change_set(self, request: &BeginRequest) -> Result<ChangeSet> {
-        let response = self.post(PATH, request).await;
-        self.using(Feature::BEGIN_CHANGE_SET, response).await
+        self.post(PATH, request).await
     }
 
     pub async fn upload_plan(
@@ -40,26 +35,22 @@ impl Node<'_> {
         part: u32,
         request: &UploadRequest,
     ) -> Result<UploadResponse> {
-        let response = self.post(&part_path(id, part), request).await;
-        self.using(Feature::UPLOAD_PLAN, response).await
+        self.post(&part_path(id, part), request).await
     }
 
     pub async fn read_plan(self, id: &str, part: u32) -> Result<PartResponse> {
-        let response = self.call(get(part_path(id, part))).await;
-        self.using(Feature::READ_PLAN, response).await
+        self.call(get(part_path(id, part))).await
     }
 
     pub async fn commit_change_set(self, id: &str, parts: u32) -> Result<ChangeSet> {
         let patient = self.with_timeout(self.timeout + TIME_PER_PART * parts);
         let route = format!("{PATH}/{}/commit", encode(id));
-        let response = patient.post(&route, &CommitRequest { parts }).await;
-        self.using(Feature::COMMIT_CHANGE_SET, response).await
+        patient.post(&route, &CommitRequest { parts }).await
     }
 
     pub async fn abort_change_set(self, id: &str, force: bool) -> Result<ChangeSet> {
         let route = format!("{PATH}/{}/abort", encode(id));
-        let response = self.post(&route, &AbortRequest { force }).await;
-        self.using(Feature::ABORT_CHANGE_SET, response).await
+        self.post(&route, &AbortRequest { force }).await
     }
 }
 

@@ -15,7 +15,6 @@ use ringmaster_shared::{
             DeleteRequest, ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
         },
         expiry::{BatchRenewRequest, HEADER_TTL, RenewRequest, RenewResponse},
-        feature::Feature,
     },
     json_text::JsonText,
 };
@@ -30,7 +29,7 @@ use crate::{
     value::{Absent, Content, Version, Versions},
 };
 
-/// The most rows in one page of a history, and the most keys that a node of 0.9.0 lists in one.
+/// The most rows in one page of a history.
 pub const PAGE_MAX: u64 = 1000;
 /// Keys in a page of a long listing. Each page costs a seek in every partition, and a larger one gains no more.
 pub const BULK_PAGE: u64 = 5000;
@@ -187,7 +186,6 @@ impl Node<'_> {
 
     /// The response is a `WriteResponse`.
     pub async fn write<T: DeserializeOwned>(self, key: &str, mutation: &Mutation) -> Result<T> {
-        let mut path = key_path(key) + self.query();
         let Mutation {
             value,
             context,
@@ -199,8 +197,16 @@ impl Node<'_> {
         if value.is_none() && (keep_ttl || expiry != Expiry::Never) {
             return Err(Error::invalid("a delete cannot expire"));
         }
+        // a proxy would repeat a PUT or DELETE, and the 412 of that would hide the success of the first
+        let (method, action) = match (&condition, &value) {
+            (None, None) => (Method::DELETE, ""),
+            (None, Some(_)) => (Method::PUT, ""),
+            (Some(_), None) => (Method::POST, "/delete"),
+            (Some(_), Some(_)) => (Method::POST, "/put"),
+        };
+        let mut path = key_path(key) + action + self.query();
         let mut request = match value {
-            None => json(Method::DELETE, &path, &DeleteRequest { context })?,
+            None => json(method, &path, &DeleteRequest { context })?,
             Some(content @ (Content::Json(_) | Content::Collection(..))) => {
                 let (value, raw) = content.to_fields();
                 let put = PutRequest {
@@ -211,7 +217,7 @@ impl Node<'_> {
                     expires_at,
                     keep_ttl,
                 };
-                json(Method::PUT, &path, &put)?
+                json(method, &path, &put)?
             }
             Some(Content::Raw(bytes)) => {
                 let deadline = expires_at.map(|at| format!("expires_at={at}"));
@@ -224,19 +230,15 @@ impl Node<'_> {
                 let mut headers = vec![(CONTENT_TYPE.as_str(), RAW.to_owned())];
                 headers.extend(context.map(|context| ("x-ring-context", context)));
                 Request {
-                    method: Method::PUT,
+                    method,
                     path,
                     headers,
                     body: bytes.into(),
                 }
             }
         };
-        let Some(condition) = condition else {
-            return self.call(request).await;
-        };
-        request.headers.push(condition.header());
-        // boxed, so that the future of a plain write stays small
-        self.parse(&Box::pin(self.send_conditional(request)).await?)
+        request.headers.extend(condition.map(Condition::header));
+        self.call(request).await
     }
 
     /// With a `context`, it renews only that version. Always with the default consistency.
@@ -329,16 +331,6 @@ impl Node<'_> {
 
     /// A page of the keys and folders with a prefix.
     pub async fn list(self, query: ListQuery<'_>) -> Result<ListResponse> {
-        match self.list_exactly(query).await {
-            Err(error) if error.is(ErrorCode::BadRequest) && query.limit > PAGE_MAX => {
-                let limit = PAGE_MAX;
-                self.list_exactly(ListQuery { limit, ..query }).await
-            }
-            page => page,
-        }
-    }
-
-    async fn list_exactly(self, query: ListQuery<'_>) -> Result<ListResponse> {
         let limit = query.limit.to_string();
         let is_stale = query.partial && self.consistency == Consistency::One;
         let mut parameters = vec![
@@ -375,8 +367,7 @@ impl Node<'_> {
             ("cursor", cursor),
         ];
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
-        let page = patient.call(get(path("/api/v1/data", &parameters))).await;
-        let page: ValuesPage = self.using(Feature::LISTED_VALUES, page).await?;
+        let page: ValuesPage = patient.call(get(path("/api/v1/data", &parameters))).await?;
         let address = self.address.to_owned();
         Ok(ValuesPage { address, ..page })
     }

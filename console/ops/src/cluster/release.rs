@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::MembersResponse, ring::RingResponse},
+    api::{health::StatusResponse, membership::MembersResponse},
     id::NodeId,
     member::MemberStatus,
     release,
@@ -14,11 +14,9 @@ use crate::format;
 
 /// Why the console refuses to change a cluster. It displays as that reason, and then the advice.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Unsupported {
+pub struct Unsupported {
     /// The members that run a release before the previous one, by their version, oldest first.
-    Members(Vec<(String, Vec<NodeId>)>),
-    /// The ring does not report `accepts_format_6`.
-    RollbackWindow,
+    pub members: Vec<(String, Vec<NodeId>)>,
 }
 
 impl Unsupported {
@@ -26,7 +24,6 @@ impl Unsupported {
     pub fn of<'a>(
         members: Option<&'a MembersResponse>,
         statuses: impl IntoIterator<Item = &'a StatusResponse>,
-        ring: Option<&RingResponse>,
     ) -> Option<Self> {
         let statuses: Vec<_> = statuses.into_iter().map(|own| &own.node).collect();
         let listed = members
@@ -43,45 +40,30 @@ impl Unsupported {
             old.entry(key).or_default().push(id.clone());
         }
         if old.is_empty() {
-            // a node that has not joined a cluster reports an empty ring
-            let is_in_window =
-                |ring: &RingResponse| !ring.nodes.is_empty() && !ring.accepts_format_6;
-            return ring
-                .is_some_and(is_in_window)
-                .then_some(Self::RollbackWindow);
+            return None;
         }
         let groups = old.into_iter().map(|((_, version), mut ids)| {
             ids.sort_by(natural);
             ids.dedup();
             (version, ids)
         });
-        Some(Self::Members(groups.collect()))
+        let members = groups.collect();
+        Some(Self { members })
     }
 
     pub fn reason(&self) -> String {
-        let Self::Members(groups) = self else {
-            return "the cluster is still in its rollback window".to_owned();
-        };
-        let each = groups.iter().map(|(version, ids)| {
+        let each = self.members.iter().map(|(version, ids)| {
             let run = if ids.len() == 1 { "runs" } else { "run" };
             format!("{} {run} {version}", format::names(ids))
         });
         let each = each.collect::<Vec<_>>().join(", ");
         format!("{each}, which this console does not support")
     }
-
-    /// Names both ways to upgrade.
-    pub fn advice(&self) -> String {
-        match self {
-            Self::Members(_) => release::upgrade_advice(),
-            Self::RollbackWindow => release::rollback_window_advice(),
-        }
-    }
 }
 
 impl fmt::Display for Unsupported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}", self.reason(), self.advice())
+        write!(f, "{}; {}", self.reason(), release::upgrade_advice())
     }
 }
 
@@ -97,7 +79,6 @@ impl Cluster {
         Unsupported::of(
             self.members.as_ref().map(|known| &known.value),
             self.statuses().chain(merging),
-            self.ring.as_ref().map(|known| &known.value),
         )
     }
 }

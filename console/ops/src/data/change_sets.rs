@@ -9,7 +9,6 @@ use ringmaster_client::{Client, Error as ClientError, ErrorCode, admin::Content}
 use ringmaster_shared::api::change_sets::{
     ChangeSet, ChangeSetState, ChangeSetsQuery, ChangeSetsResponse, PlanEntry, PlannedValue,
 };
-use ringmaster_shared::release;
 
 pub use self::draft::Draft;
 use crate::{
@@ -38,9 +37,6 @@ pub async fn list(
 
 /// An error by which the cluster has refused a change set becomes [`Refused`].
 pub fn refusal(error: ClientError) -> anyhow::Error {
-    if error.is_unsupported() {
-        return Refused(release::change_set_refusal(error.endpoint())).into();
-    }
     if matches!(error.status(), Some(403 | 404 | 409 | 413)) || error.is(ErrorCode::ReadOnly) {
         return Refused(error.why().to_owned()).into();
     }

@@ -83,11 +83,7 @@ pub async fn with_change_sets(
         change_sets::list(client, prefix, None, limit)
     );
     let mut found = found?;
-    found.change_sets_error = sets
-        .as_ref()
-        .err()
-        .filter(|error| !error.is_unsupported())
-        .map(|error| error.why().to_owned());
+    found.change_sets_error = sets.as_ref().err().map(|error| error.why().to_owned());
     let is_in_time = |set: &ChangeSet| {
         wanted
             .since

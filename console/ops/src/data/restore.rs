@@ -145,7 +145,7 @@ impl Restore {
             spawn_blocking(|| selection.ensure_in(entries.flatten())).await??;
         }
         let ring = connected.cluster.ring().await?;
-        let unsupported = Unsupported::of(None, [&connected.status], Some(&ring));
+        let unsupported = Unsupported::of(None, [&connected.status]);
         if let Some(why) = unsupported.filter(|_| !plan.only_compares) {
             return Err(why.into());
         }

@@ -23,7 +23,6 @@ use crate::{
         duplicates,
         members::RETURNS_S,
         paths::uptime_s,
-        release::Unsupported,
         restart::awaits_restart,
         same_address,
         split::{Sides, by_cluster},
@@ -396,16 +395,10 @@ fn epochs_differ(case: &Case) -> Finding {
 
 fn unsupported_release(case: &Case) -> Option<Finding> {
     let unsupported = case.cluster.unsupported()?;
-    let title = match unsupported {
-        // it begins with the ID of a node
-        Unsupported::Members(_) => unsupported.reason(),
-        Unsupported::RollbackWindow => format::capitalised(&unsupported.reason()),
-    };
-    let finding = Finding::warning(Code::ReleaseUnsupported, title);
-    if let Unsupported::Members(groups) = &unsupported
-        && has_current_node(case)
-    {
-        let older: Vec<&NodeId> = groups.iter().flat_map(|(_, ids)| ids).collect();
+    let finding = Finding::warning(Code::ReleaseUnsupported, unsupported.reason());
+    if has_current_node(case) {
+        let groups = unsupported.members.iter();
+        let older: Vec<&NodeId> = groups.flat_map(|(_, ids)| ids).collect();
         let advice = format!(
             "Stop {}, and then start with {}. The data is kept.",
             format::names(&older),
@@ -419,7 +412,10 @@ fn unsupported_release(case: &Case) -> Option<Finding> {
         "This console refuses restarts, ring changes, merges and restores in this cluster. Use the console of the \
          cluster's own release for them.",
     );
-    Some(finding.advise(format!("{}.", format::capitalised(&unsupported.advice()))))
+    Some(finding.advise(format!(
+        "{}.",
+        format::capitalised(&release::upgrade_advice())
+    )))
 }
 
 /// An upgrade that is prepared or was interrupted, and nodes with different programs.

@@ -262,7 +262,7 @@ impl Install<'_> {
         };
         let own = parse_manifest(&own, last)?;
         let is_current = if new.revisions.is_empty() {
-            // a directory of the previous release
+            // a directory of 0.9.0 or earlier
             new.serial >= own.serial
         } else {
             Revisions::parse(&new.revisions)?.include(&own)

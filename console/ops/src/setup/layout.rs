@@ -9,7 +9,7 @@ use crate::staged::Rights;
 /// At the top of the directory of `init`: the list of nodes, and the settings of all of them.
 pub const CLUSTER: &str = "cluster.toml";
 pub const SHARED_SETTINGS: &str = "settings.toml";
-/// The last `--days`. The previous release would refuse that as a key of [`CLUSTER`].
+/// The last `--days`. A file of its own, as 0.10.0 has written it.
 pub const CERTIFICATE_DAYS: &str = "certificate-days";
 /// Has a directory for each node.
 pub const NODES: &str = "nodes";
@@ -63,7 +63,7 @@ pub struct Manifest {
     pub serial: i64,
     /// Of the files of all nodes: two copies of the directory can reach the same serial. Absent in older directories.
     pub checksum: Option<String>,
-    /// All that the directory has had, including this one. The previous release writes none.
+    /// All that the directory has had, including this one. Directories of 0.9.0 or earlier have none.
     #[serde(default)]
     pub revisions: Vec<String>,
 }

@@ -83,10 +83,9 @@ class Client {
     checkOptions(options, "signal");
     let cursor;
     do {
-      const page = await keys.valuesPage(this.#nodes, prefix, cursor, options);
-      if (!page.values) yield* keys.readMany(this.#nodes, page.keys, options.signal);
-      for (const read of page.values ?? []) yield [read.key, entry(read)];
-      cursor = page.cursor;
+      const { body } = await this.#nodes.call(keys.listPage(prefix, cursor, true), options);
+      for (const read of body.values) yield [read.key, entry(read)];
+      cursor = body.cursor;
     } while (cursor);
   }
 

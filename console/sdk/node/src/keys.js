@@ -47,8 +47,7 @@ function request(kind, method, key, condition = {}, suffix = "") {
   }
   if (kind === "write" && (headers["If-Match"] ?? headers["If-None-Match"]) !== undefined) {
     // a proxy would repeat a PUT or DELETE, and the 412 of that would hide the success of the first
-    const post = { method: "POST", path: `${path}/${method.toLowerCase()}` };
-    return { kind, ...post, headers, expects: "context", olderForm: { method, path } };
+    return { kind, method: "POST", path: `${path}/${method.toLowerCase()}`, headers, expects: "context" };
   }
   return { kind, method, path, headers, expects: "context" };
 }
@@ -128,19 +127,6 @@ function listPage(prefix, cursor, values = false) {
 }
 
 /**
- * One page of keys. It has their `values`, unless the node runs the previous release.
- * @param {Nodes} nodes @param {string} prefix @param {string | undefined} cursor @param {CallOptions} options
- */
-async function valuesPage(nodes, prefix, cursor, options) {
-  try {
-    return (await nodes.call(listPage(prefix, cursor, true), options)).body;
-  } catch (error) {
-    if (ringError(error).code !== "BAD_REQUEST" || error === options.signal?.reason) throw error;
-    return (await nodes.call(listPage(prefix, cursor), options)).body;
-  }
-}
-
-/**
  * Whether the key lacks the version that the request named, which may be that of a former cluster.
  * @param {RingError} error
  */
@@ -194,7 +180,6 @@ module.exports = {
   read,
   readMany,
   listPage,
-  valuesPage,
   isGone,
   update,
 };

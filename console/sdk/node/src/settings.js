@@ -9,7 +9,7 @@ const { CaFile } = require("./trust.js");
 /** @import * as api from "../index.js" */
 /** @typedef {{host: string, port: number, path: string, address: string, isHttps: boolean}} Endpoint */
 
-const VERSION = "0.10.0";
+const VERSION = "0.11.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
 const ENDPOINT = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?((?:\/[\w.~-]+)*)\/?$/;

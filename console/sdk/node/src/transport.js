@@ -5,7 +5,7 @@
 
 const { http, https } = require("./builtins.js");
 const { setImmediate } = require("./builtins.js").timers;
-const { ClosedError, hints, ofResponse, RingError, ringError, unreachable, withOutcome } = require("./errors.js");
+const { ClosedError, hints, ofResponse, RingError, unreachable, withOutcome } = require("./errors.js");
 const { Lines, RESPONSE_BYTES } = require("./lines.js");
 const { VERSION } = require("./settings.js");
 const { now, SilenceTimer } = require("./time.js");
@@ -23,7 +23,6 @@ const { parse } = require("./values.js");
  * @property {string} [body]
  * @property {string} [expects] a field without which a 200 is not from a node
  * @property {(text: string) => any} [parse]
- * @property {{method: string, path: string}} [olderForm] of a conditional write, for a node of the previous release
  */
 /** @typedef {{abort?: () => void, hasHead?: boolean}} Exchange the transport sets these while a request runs */
 /** @typedef {{body: any, sent: number, wasForwarded?: boolean}} Response the body of a watch is its `Lines` */
@@ -37,12 +36,6 @@ const { parse } = require("./values.js");
 const FRESH = 1;
 const IDLE_SECONDS = 10;
 const CONNECT_TIMEOUT = 5;
-/** How long a client remembers whether a node takes the POST form, which the previous release lacks. */
-const FORM_KNOWN_FOR = 60;
-/** That release closes the connection without reading the body. During a larger one, its refusal may be lost. */
-const SMALL_BODY = 8 << 10;
-/** @type {Request} */
-const DOCUMENT = { kind: "read", method: "GET", path: "/api/v1/openapi.json", expects: "paths" };
 
 class Transport {
   #settings;
@@ -55,8 +48,6 @@ class Transport {
   #aborts = new Set();
   /** @type {Set<Lines>} */
   #streams = new Set();
-  /** @type {Map<Endpoint, {takesPost: boolean, knownUntil: number}>} */
-  #forms = new Map();
   #isClosed = false;
 
   /** @param {Settings} settings */
@@ -97,41 +88,15 @@ class Transport {
     }
     for (let mayReplaceToken = true; ; ) {
       const { token } = this.#settings;
-      if (request.olderForm && !(await this.#takesPost(endpoint, request, timeout, caller))) {
-        request = { ...request, ...request.olderForm, olderForm: undefined };
-      }
       try {
         const response = await this.#exchange(endpoint, request, timeout, caller, exchange);
         if (response) return response;
       } catch (error) {
         if (!(error instanceof RingError) || error === caller.signal?.reason) throw error;
-        if (error.code === "NOT_FOUND" && request.olderForm) {
-          this.#forms.set(endpoint, { takesPost: false, knownUntil: now() + FORM_KNOWN_FOR });
-          this.dropIdle(endpoint);
-        } else if (error.status === 401 && mayReplaceToken && this.#settings.replaceToken(token)) {
-          mayReplaceToken = false;
-        } else {
-          throw error;
-        }
+        if (error.status !== 401 || !mayReplaceToken || !this.#settings.replaceToken(token)) throw error;
+        mayReplaceToken = false;
       }
     }
-  }
-
-  /**
-   * False only for a node of the previous release.
-   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {Caller} caller
-   */
-  async #takesPost(endpoint, { body = "" }, timeout, caller) {
-    const form = this.#forms.get(endpoint);
-    if (form && now() < form.knownUntil) return form.takesPost;
-    if (Buffer.byteLength(body) <= SMALL_BODY) return true;
-    const takesPost = await this.send(endpoint, DOCUMENT, timeout, caller).then(
-      (document) => "/api/v1/data/{key}/put" in document.body.paths,
-      // a proxy may hide the document
-      (error) => (ringError(error).temporary ? Promise.reject(error) : true),
-    );
-    this.#forms.set(endpoint, { takesPost, knownUntil: now() + FORM_KNOWN_FOR });
-    return takesPost;
   }
 
   /**

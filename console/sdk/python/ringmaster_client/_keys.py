@@ -92,7 +92,7 @@ def delete(key: str, if_match: str | None) -> Request:
 def _write(method: str, path: str, headers: dict[str, str], body: bytes | None = None) -> Request:
     if "If-Match" in headers or "If-None-Match" in headers:
         # a proxy would repeat a PUT or DELETE, and the 412 of that would hide the success of the first
-        return Request("write", "POST", f"{path}/{method.lower()}", headers, body, older_form=(method, path))
+        return Request("write", "POST", f"{path}/{method.lower()}", headers, body)
     return Request("write", method, path, headers, body)
 
 
@@ -126,17 +126,8 @@ def list_page(prefix: str, cursor: str | None, limit: int = 1000, *, values: boo
 
 def read_items(nodes: Nodes, prefix: str, cursor: str | None) -> tuple[Iterable[tuple[str, Entry]], str | None]:
     """One page of keys with their entries, and the cursor of the next."""
-    try:
-        page = nodes.call(list_page(prefix, cursor, _VALUES_PAGE, values=True)).body
-    except RingError as error:
-        if error.code != "BAD_REQUEST":
-            raise
-    else:
-        return [(read["key"], _values.entry(read)) for read in page["values"]], page.get("cursor")
-    # a node of the previous release lists no values
-    page = nodes.call(list_page(prefix, cursor, _BATCH_KEYS)).body
-    entries = (read_batch(nodes, *batch).items() for batch in batches(page["keys"]))
-    return next(entries, ()), page.get("cursor")
+    page = nodes.call(list_page(prefix, cursor, _VALUES_PAGE, values=True)).body
+    return [(read["key"], _values.entry(read)) for read in page["values"]], page.get("cursor")
 
 
 def batches(keys: Iterable[str]) -> Iterator[tuple[list[str], Request]]:

@@ -11,7 +11,7 @@ from typing import TypedDict
 
 from ._trust import Trust
 
-VERSION = "0.10.0"
+VERSION = "0.11.0"
 
 Duration = float | timedelta
 

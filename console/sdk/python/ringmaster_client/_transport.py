@@ -1,6 +1,6 @@
 """Sends one request to one node, over pooled connections. It follows no redirect.
 
-It repeats a request only after a refusal that it can remedy: with a new token, or in the form of an older node.
+It repeats a request only after a refusal that a new token can remedy.
 """
 
 import _socket
@@ -14,7 +14,7 @@ import socket
 import ssl
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, Literal, NoReturn
 
@@ -28,10 +28,6 @@ _IDLE_SECONDS = 10.0
 _IDLE_CONNECTIONS = 64
 _CONNECT_TIMEOUT = 5.0
 _RESPONSE_BYTES = 64 << 20
-_FORM_KNOWN_FOR = 60.0
-"""How long a client remembers whether a node takes the POST form, which the previous release lacks."""
-_SMALL_BODY = 8 << 10
-"""That release closes the connection without reading the body. During a larger one, its refusal may be lost."""
 _FIXED_HEADERS = f"User-Agent: ringmaster-client-python/{VERSION}\r\nAccept-Encoding: identity"
 _BROKEN = (OSError, http.client.HTTPException)
 
@@ -51,8 +47,6 @@ class Request:
     parse: Callable[[bytes], Any] = json.loads
     created: float = field(default_factory=monotonic)
     """Since when its call has waited, also for a thread or for its turn."""
-    older_form: tuple[str, str] | None = None
-    """The method and path of a conditional write for a node of the previous release."""
 
     def encode(self, endpoint: Endpoint, token: str | None) -> bytes:
         """`HTTPConnection` would take a tenth of a call's CPU time for this, and send the body in a second packet."""
@@ -215,8 +209,6 @@ class Transport:
         self._settings = settings
         self._idle: dict[Endpoint, deque[Connection]] = {endpoint: deque() for endpoint in settings.endpoints}
         self._streams: dict[Endpoint, set[Stream]] = {endpoint: set() for endpoint in settings.endpoints}
-        self._forms: dict[Endpoint, tuple[bool, float]] = {}
-        """Whether a node takes the POST form, and until when that is known."""
         self._is_closed = False
 
     def close(self) -> None:
@@ -250,8 +242,6 @@ class Transport:
         """The first half of `send`. It also fails if the node takes neither connection nor request for `patience`."""
         for scope in scopes:
             scope.check()
-        if request.older_form and not self._takes_post(endpoint, request, timeout, scopes):
-            request = replace(request, method=request.older_form[0], path=request.older_form[1], older_form=None)
         token, patience = self._settings.token, min(patience, timeout)
         message = request.encode(endpoint, token)
         connection = self._connect(endpoint, patience, FRESH if request.kind == "write" else _IDLE_SECONDS)
@@ -269,32 +259,12 @@ class Transport:
         exchange.expires = monotonic() + timeout
         return exchange
 
-    def _takes_post(self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope]) -> bool:
-        """False only for a node of the previous release."""
-        takes_post, known_until = self._forms.get(endpoint, (True, -math.inf))
-        if monotonic() < known_until:
-            return takes_post
-        if len(request.body or b"") <= _SMALL_BODY:
-            return True
-        document = Request("read", "GET", "/api/v1/openapi.json", expects="paths")
-        try:
-            takes_post = "/api/v1/data/{key}/put" in self.send(endpoint, document, timeout, scopes).body["paths"]
-        except RingError as error:
-            if error.temporary:
-                raise
-            # a proxy may hide the document
-            takes_post = True
-        self._forms[endpoint] = (takes_post, monotonic() + _FORM_KNOWN_FOR)
-        return takes_post
-
     def receive(self, exchange: Exchange, seconds: float) -> Response | None:
         """The second half of `send`. `None` if the response has not begun within `seconds`; the request stays open."""
         try:
             return self._receive(exchange, seconds)
         except RingError as error:
-            if error.code == "NOT_FOUND" and exchange.request.older_form:
-                self._forms[exchange.endpoint] = (False, monotonic() + _FORM_KNOWN_FOR)
-            elif error.status != 401 or not self._settings.replace_token(exchange.token):
+            if error.status != 401 or not self._settings.replace_token(exchange.token):
                 raise
         return self.send(exchange.endpoint, exchange.request, exchange.timeout, exchange.scopes)
 
@@ -318,7 +288,7 @@ class Transport:
         except BaseException as cause:
             exchange.abort(cause)
         exchange.connection = None
-        self._keep(connection, response.will_close or (response.status == 404 and bool(request.older_form)))
+        self._keep(connection, response.will_close)
 
         if response.status == 200:
             with contextlib.suppress(ValueError):

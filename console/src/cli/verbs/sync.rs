@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ringmaster_client::{Client, admin::Node};
+use ringmaster_client::Client;
 use ringmaster_ops::{
     collect::connect,
     data::{
@@ -13,7 +13,6 @@ use ringmaster_ops::{
     },
     format::{self, count, key_line},
 };
-use ringmaster_shared::{list::with_commas, release};
 use serde_json::json;
 
 use super::{
@@ -58,7 +57,7 @@ pub async fn run(client: &Client, common: &Common, args: &SyncArgs) -> Result<Ex
         let syncer = Syncer::new(destination, source, wanted, OBSERVER).await?;
         match draft.zip(undo_dir) {
             Some((draft, undo_dir)) => apply(client, &syncer, draft, &undo_dir, args).await,
-            None => plan(client, &syncer, args).await,
+            None => plan(&syncer, args).await,
         }
     };
     Box::pin(work).await.map_err(CliError::of_bulk)
@@ -80,23 +79,7 @@ fn source(client: &Client, common: &Common, args: &SyncArgs) -> Result<Source> {
     })
 }
 
-/// For the preview of a change set, which no node begins beside a member of the previous release.
-pub(super) async fn announce_refusal(client: &Client) -> ringmaster_client::Result<()> {
-    let members = client.read(Node::members).await?.cluster_members;
-    let older: Vec<_> = members
-        .into_values()
-        .filter(|member| member.status.is_reachable())
-        .filter(|member| release::sort_key(&member.version) < release::sort_key(release::CURRENT))
-        .map(|member| member.node_id)
-        .collect();
-    if !older.is_empty() {
-        let why = release::change_set_refusal(with_commas(older));
-        report!("warning: the change itself would be refused: {why}");
-    }
-    Ok(())
-}
-
-async fn plan(client: &Client, syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
+async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
     let plan = syncer
         .plan(|change| print_change(change, args.diff, args.output.output))
         .await?;
@@ -121,7 +104,6 @@ async fn plan(client: &Client, syncer: &Syncer, args: &SyncArgs) -> anyhow::Resu
             exit::OK
         });
     }
-    announce_refusal(client).await?;
     if plan.has_changes() {
         report!("this is only the plan, nothing was changed; --yes applies it");
     } else if plan.is_complete() {

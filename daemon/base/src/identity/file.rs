@@ -108,9 +108,6 @@ pub(super) struct Persisted {
     /// When the node last began to serve without acknowledged writes, Unix ms. It stays after the operator has accepted that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_at: Option<u64>,
-    /// Always set. After a rollback, the previous release fails conditional writes and TTLs without it.
-    #[serde(default)]
-    pub may_hold_format_6: bool,
     pub filled_epoch: Epoch,
     /// The lost acceptor state may include votes on top of epochs up to this one; `Epoch::MAX`
     /// while no limit is known.
@@ -177,7 +174,6 @@ impl Persisted {
             keeps_last_entry: false,
             loss: None,
             lost_at: None,
-            may_hold_format_6: true,
             filled_epoch: 0,
             abstain_through: 0,
             was_member: false,

@@ -18,7 +18,6 @@ impl Persisted {
             latest = latest.max(Some(topology.epoch));
         }
         self.migrated_epoch = latest;
-        self.may_hold_format_6 = true;
     }
 }
 

@@ -511,7 +511,7 @@ fn the_ring_and_the_vote_of_an_older_format_are_migrated_by_the_first_start() {
     older
         .topologies_mut()
         .for_each(|ring| ring.accepts_format_6 = false);
-    (older.may_hold_format_6, older.opened_by) = (false, String::new());
+    older.opened_by = String::new();
     let file = IdentityFile::in_dir(dir.path());
     file.write(&older).expect("writes");
 
@@ -527,7 +527,6 @@ fn the_ring_and_the_vote_of_an_older_format_are_migrated_by_the_first_start() {
         assert_eq!([5, 6].map(|e| store.is_migrated_epoch(e)), [true, false]);
         assert!(store.recorded().upgrade.is_none());
         let text = fs::read_to_string(&path).expect("reads");
-        assert!(text.contains("\"may_hold_format_6\": true"), "{text}");
         assert!(!text.contains("\"accepts_format_6\":false"), "{text}");
     }
     let store = open(&dir);

@@ -20,15 +20,12 @@ pub fn cluster(number: u8) -> ClusterId {
 pub fn start() -> Start {
     Start {
         directory: Some((1, 1)),
-        generation: 2,
-        has_seeds: false,
         bind: [127, 0, 0, 1].into(),
         port: 1,
         advertise: "h:1".into(),
         data_dir: "/old".into(),
         cluster: Some(cluster(1)),
         settings: [("data_dir".into(), "/old".into())].into(),
-        takes_handover: true,
     }
 }
 

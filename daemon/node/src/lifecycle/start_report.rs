@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, net::IpAddr, os::unix::fs::MetadataExt, path::Path};
 
 use ringd_base::identity::{self, IdentityStore};
-use ringmaster_shared::id::{ClusterId, Generation};
+use ringmaster_shared::id::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, seeds};
@@ -12,18 +12,11 @@ use crate::config::{Config, seeds};
 /// Device and inode of a directory, which stay when it is renamed.
 pub type Inode = (u64, u64);
 
-/// The previous release reads it, and the next one, so it may only gain fields with a default.
+/// The neighbouring releases read it, so it may only gain fields with a default.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Start {
     /// `None` if the data directory has no identity.
     pub directory: Option<Inode>,
-    /// The generation in `identity.json`. Like `has_seeds` and `takes_handover`, only the previous release needs it.
-    #[serde(default)]
-    pub generation: Generation,
-    #[serde(default)]
-    pub has_seeds: bool,
-    #[serde(default)]
-    pub takes_handover: bool,
     pub bind: IpAddr,
     pub port: u16,
     pub advertise: String,
@@ -40,26 +33,13 @@ impl Start {
         let recorded = IdentityStore::check(dir, &config.node_id, None).unwrap_or_default();
         Self {
             directory: data_directory_at(dir),
-            generation: recorded.leased_generation,
-            has_seeds: !config.other_seeds().is_empty() || config.discovery.is_some(),
             bind: config.bind,
             port: config.port,
             advertise: config.advertise.clone(),
             data_dir: config.absolute_data_dir(),
             cluster: recorded.cluster,
             settings: config.layers.given(),
-            takes_handover: true,
         }
-    }
-
-    /// Apart from the generation, which changes if the running node writes its identity into a restored copy.
-    pub fn is_same_as(&self, other: &Self) -> bool {
-        let generation = self.generation;
-        *self
-            == Self {
-                generation,
-                ..other.clone()
-            }
     }
 
     /// Whether this start gives a setting a value that `before` did not have.

@@ -507,9 +507,7 @@ impl Restart {
     /// A start that differs from the approved one gets the strictest rules.
     fn checked(&mut self, check: &Check) -> Effect {
         let (kind, verdict) = match (&self.approval, &check.next) {
-            (Some((approved, kind)), Ok(next)) if approved.is_same_as(next) => {
-                (*kind, self.verdict)
-            }
+            (Some((approved, kind)), Ok(next)) if approved == next => (*kind, self.verdict),
             _ => (RestartKind::Unapproved, check.verdict),
         };
         let check = &Check {

@@ -5,8 +5,6 @@ use ringd_rpc::peers::AddressBook;
 use ringd_topology::TopologyHandle;
 use ringmaster_shared::id::NodeId;
 
-use super::older_members;
-
 /// The addresses until gossip runs.
 pub struct RingAddresses(pub TopologyHandle);
 
@@ -36,9 +34,5 @@ impl AddressBook for GossipAddresses {
             Some(member) => member.state.address == address,
             None => self.ring.is_at(node, address),
         }
-    }
-
-    fn too_old(&self, node: &NodeId) -> Option<String> {
-        older_members::known(&self.gossip, node, 0)
     }
 }

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use ringd_base::{failure::Failure, plural::plural};
-use ringmaster_shared::{id::NodeId, release};
+use ringmaster_shared::id::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRefusal {
@@ -70,8 +70,6 @@ pub enum JoinRefusal {
         "invalid member state of {id}: the address must be HOST:PORT, and the other texts short [INVALID_STATE]"
     )]
     InvalidState { id: NodeId },
-    #[error("{} [TOO_OLD]", release::refusal(.id, .version))]
-    TooOld { id: NodeId, version: String },
     /// The reason from gossip encryption.
     #[error("{0} [GOSSIP_KEYS]")]
     Keys(String),
@@ -176,9 +174,6 @@ impl JoinRefusal {
                 "[correct the clocks](#a-clock-that-was-more-than-a-year-ahead)"
             }
             Self::InvalidState { .. } => "correct `--advertise` and `--zone` of the new node",
-            Self::TooOld { .. } => {
-                "install the version of the cluster on that node, and start it again"
-            }
             Self::Keys(_) => "start it with the `--gossip-keyring-file` of the cluster",
             Self::EarlierProcess { .. } => {
                 "start it with another `--node-id`, or with another seed"
@@ -263,11 +258,7 @@ mod tests {
             JoinRefusal::EarlierProcess { .. } => {
                 Some(JoinRefusal::InvalidState { id: id.clone() })
             }
-            JoinRefusal::InvalidState { .. } => Some(JoinRefusal::TooOld {
-                id: id.clone(),
-                version: "VERSION".into(),
-            }),
-            JoinRefusal::TooOld { .. } => None,
+            JoinRefusal::InvalidState { .. } => None,
         };
         std::iter::successors(Some(JoinRefusal::NoCluster), next).collect()
     }

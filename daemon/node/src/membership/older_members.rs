@@ -7,46 +7,18 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{failure::Failure, identity::Recorded};
-use ringd_gossip::GossipHandle;
-use ringd_rpc::peers::{LocalPeer, PeerError, Peers};
-
-use ringmaster_shared::{
-    id::{Generation, NodeId},
-    release,
+use ringd_rpc::{
+    frames::{Request, Response},
+    peers::{LocalPeer, PeerError, Peers},
 };
+use ringmaster_shared::release;
 
-use super::join_refusal::JoinRefusal;
 use crate::{access, config::Config};
 
-/// For the handshake with a member, and for each question.
+/// For the handshake with a member, and the question.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Each member reports the versions of all, so a large cluster needs no more.
 const ASKED_MAX: usize = 32;
-
-/// Why a member whose handshake names no version is refused, in this generation or a later one. Only its member state
-/// tells whether it is older than the previous release, or has missed a migration.
-pub(crate) fn known(gossip: &GossipHandle, id: &NodeId, since: Generation) -> Option<String> {
-    let members = gossip.members();
-    let states = || members.iter().map(|member| &member.state);
-    let member = states().find(|state| state.id == *id)?;
-    if !member.status.is_reachable() || member.generation < since {
-        return None;
-    }
-    let (version, ring) = (&member.version, &member.ring);
-    if release::is_too_old(version) {
-        let (id, version) = (id.clone(), version.clone());
-        return Some(JoinRefusal::TooOld { id, version }.to_string());
-    }
-    // no epoch fences off its writes in the older format
-    let mut upgraded = states().filter(|state| state.version == release::CURRENT);
-    let is_unmigrated = upgraded.any(|state| state.ring.epoch == ring.epoch && state.ring != *ring);
-    is_unmigrated.then(|| {
-        format!(
-            "{id} runs {version} and has not migrated its data directory: stop it, and start it with {}",
-            release::CURRENT
-        )
-    })
-}
 
 /// Changes nothing, and asks no member at later starts.
 pub async fn refuse(config: &Config, recorded: &Recorded) -> Result<(), Failure> {
@@ -60,18 +32,28 @@ pub async fn refuse(config: &Config, recorded: &Recorded) -> Result<(), Failure>
         tls: access::tls_of(config)?,
     });
     peers.set_cluster(cluster.clone());
-    let ask = async |address| {
-        let visit = peers.visit(address, ANSWER_TIME).await?;
-        visit.check_release(ANSWER_TIME).await
-    };
     let seeds = config.other_seeds();
     let members = seeds.iter().chain(upgrade.members.iter().take(ASKED_MAX));
-    let mut answers: FuturesUnordered<_> = members.map(|address| ask(address.as_str())).collect();
+    let mut answers: FuturesUnordered<_> = members.map(|at| older_at(&peers, at)).collect();
     while let Some(answer) = answers.next().await {
-        if let Err(PeerError::TooOld { why, .. }) = answer {
+        if let Some(why) = answer {
             let id = &config.node_id;
             return Err(Failure::Failed(format!("{id} cannot start: {why}")));
         }
     }
     Ok(())
+}
+
+/// The refusal of the node at this address, or of a running member that it knows. A node that does not serve knows none.
+async fn older_at(peers: &Peers, address: &str) -> Option<String> {
+    let asked = peers.call_address(address, Request::Members, ANSWER_TIME);
+    match asked.await {
+        Ok((_, Response::Members { members })) => {
+            let mut running = members.iter().filter(|m| m.status.is_reachable());
+            let older = running.find(|m| release::is_too_old(&m.version))?;
+            Some(release::refusal(&older.id, &older.version))
+        }
+        Err(PeerError::TooOld { why, .. }) => Some(why),
+        _ => None,
+    }
 }

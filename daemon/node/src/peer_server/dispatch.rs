@@ -18,11 +18,9 @@ use ringmaster_shared::{
     event::EventCode,
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
     member::{Lifecycle, MemberStatus},
-    release,
     topology::Topology,
 };
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 use super::{PeerServer, reachability_check};
 use crate::{
@@ -44,8 +42,8 @@ const READ_COST: Duration = Duration::from_micros(30);
 static MEMBER_PERMITS: Semaphore = Semaphore::const_new(32);
 static OTHER_PERMITS: Semaphore = Semaphore::const_new(16);
 
-/// The handler of one connection, and the token that closes it.
-pub struct Dispatch(pub Arc<PeerServer>, pub CancellationToken);
+/// The handler of one connection.
+pub struct Dispatch(pub Arc<PeerServer>);
 
 impl Dispatch {
     /// Refuses requests that this caller may not send now.
@@ -53,21 +51,7 @@ impl Dispatch {
         let ours = self.0.replica.identity.cluster_id();
         let ours = ours.filter(|_| self.0.is_admitted());
         let lifecycle = self.0.replica.lifecycle.get();
-        refusal(lifecycle, ours.as_ref(), caller, request).or_else(|| self.too_old(caller, request))
-    }
-
-    /// For a connection that was accepted before gossip had the version of the caller. It ends with this request, so that
-    /// the caller does not count this node any more.
-    fn too_old(&self, caller: &Caller, request: &Request) -> Option<Response> {
-        let refusal = match request {
-            Request::Join { member, .. } if release::is_too_old(&member.version) => {
-                let (id, version) = (caller.node_id.clone(), member.version.clone());
-                JoinRefusal::TooOld { id, version }.to_string()
-            }
-            _ => self.0.too_old(caller)?,
-        };
-        self.1.cancel();
-        Some(refused(RefusalCode::NotServing, refusal))
+        refusal(lifecycle, ours.as_ref(), caller, request)
     }
 }
 
@@ -502,7 +486,6 @@ mod tests {
             cluster: cluster(theirs),
             directory: None,
             written: None,
-            names_version: true,
         };
         match refusal(lifecycle, cluster(ours).as_ref(), &caller, request)? {
             Response::Refused { code, reason } => {

@@ -77,7 +77,7 @@ impl TestServer {
         };
         let node = Arc::new(server);
         Self {
-            dispatch: Dispatch(Arc::clone(&node), node.stop.child_token()),
+            dispatch: Dispatch(Arc::clone(&node)),
             node,
             events,
             _directory: directory,
@@ -91,7 +91,6 @@ impl TestServer {
             cluster: None,
             directory: None,
             written: None,
-            names_version: true,
         };
         let request = Request::Join {
             member,
@@ -182,7 +181,6 @@ async fn members_and_strangers_have_separate_limits_for_large_responses() {
         cluster,
         directory: None,
         written: None,
-        names_version: true,
     };
     let proof = Vec::new();
     let member = joiner("h:1");
@@ -229,7 +227,6 @@ async fn a_process_that_is_not_admitted_answers_no_probe_of_its_cluster() {
         cluster: Some(cluster.clone()),
         directory: None,
         written: None,
-        names_version: true,
     };
     let member = RingMember {
         id: server.node.replica.node_id.clone(),

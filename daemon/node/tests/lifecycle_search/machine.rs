@@ -221,7 +221,6 @@ impl Machine {
             cluster: usual
                 .cluster
                 .filter(|_| dir.is_some_and(|dir| dir.has_cluster)),
-            has_seeds: self.has_seeds,
             port: settings.port,
             data_dir: path.to_string(),
             settings: data_dir.into_iter().chain(copy).chain([zone]).collect(),

@@ -5,15 +5,13 @@
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ringd_base::{backoff::Backoff, failpoints::broken, list::with_commas};
+use ringd_base::{backoff::Backoff, failpoints::broken};
 use ringmaster_shared::{
     api::{
         change_sets::{BeginRequest, ChangeSet, ChangeSetState, ChangeSetsQuery, PART_BYTES},
         top::ClientId,
     },
-    id::NodeId,
     key::Key,
-    release,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -48,23 +46,6 @@ fn busy() -> ChangeSetError {
 }
 
 impl ChangeSets {
-    /// The reachable members whose release knows no change sets. Their watchers would see half of one.
-    pub fn members_of_previous_release(&self) -> Vec<NodeId> {
-        let client = &self.ledger().context().client;
-        let members = client.network.members();
-        let reachable = members.iter().filter(|m| m.state.status.is_reachable());
-        let ids = reachable.map(|member| member.state.id.clone());
-        ids.filter(|id| client.runs_previous_release(id)).collect()
-    }
-
-    fn ensure_upgraded(&self) -> Result<()> {
-        let older = self.members_of_previous_release();
-        if older.is_empty() {
-            return Ok(());
-        }
-        Err(Refused(release::change_set_refusal(with_commas(older))))
-    }
-
     async fn idle_register(&self, prefix: &str, deadline: Instant) -> Result<Arc<Register>> {
         for retry in 0.. {
             let register = self.ledger().register().await?;
@@ -82,7 +63,6 @@ impl ChangeSets {
     /// The client reads the keys after this, so a commit that follows it makes its comparison outdated.
     pub async fn begin(&self, beginning: Beginning) -> Result<ChangeSet> {
         let (ledger, request) = (self.ledger(), beginning.request);
-        self.ensure_upgraded()?;
         let deadline = Instant::now() + ledger.timeout / 2;
         let register = self.idle_register(&request.prefix, deadline).await?;
         if let Some(target) = &request.reverts {
@@ -226,7 +206,6 @@ impl ChangeSets {
     /// Checks the whole plan, and stores the list of its keys.
     async fn check_plan(&self, record: &Record, parts: u32) -> Result<Manifest> {
         let (ledger, mut manifest, mut hashes) = (self.ledger(), Manifest::default(), Vec::new());
-        self.ensure_upgraded()?;
         let reads = stream::iter(0..parts).map(|part| ledger.part(record.id(), part));
         let mut reads = pin!(reads.buffered(PARTS_AT_ONCE));
         while let Some(lines) = reads.try_next().await? {

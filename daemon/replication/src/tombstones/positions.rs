@@ -29,9 +29,7 @@ impl Positions {
         topology: &Topology,
         partition: PartitionId,
     ) -> Option<Self> {
-        // the previous release neither reports nor saves a position
-        let mut replicas = topology.replicas(partition);
-        replicas.retain(|id| !ctx.client.runs_previous_release(id));
+        let replicas = topology.replicas(partition);
         if replicas.len() < 2 {
             return Some(Self(Vec::new()));
         }

@@ -30,7 +30,7 @@ use ringd_node::{
 use ringd_storage::free_bytes;
 
 use crate::{
-    exec::{ADOPTS_LISTENERS, CAN_START, OWN_PORTS, STARTS_AS, UNBLOCKS_SIGNALS},
+    exec::{ADOPTS_LISTENERS, CAN_START, OWN_PORTS, STARTS_AS},
     signals::HANDOVER,
     user,
 };
@@ -53,7 +53,7 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     };
     if std::env::var_os(HANDOVER).is_some() {
         let parent = std::os::unix::process::parent_id();
-        text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
+        text.extend([format!("{ADOPTS_LISTENERS} {parent}\n")]);
         text.extend([format!(
             "{STARTS_AS}{}\n",
             serde_json::json!(Start::of(config))

@@ -23,7 +23,7 @@ use crate::{
     lineage::{ForkGuard, Forked},
     peers::handshake::{
         HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_SET_BACK,
-        HEADER_TARGET, HEADER_VERSION, HEADER_WRITTEN, add_identity_headers, add_lineage_header,
+        HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_lineage_header,
         add_process_header, add_state_headers, lineage_of, older_release,
     },
     written::{Written, WrittenMarks},
@@ -38,8 +38,6 @@ pub struct Caller {
     pub cluster: Option<ClusterId>,
     pub directory: Option<DirectoryId>,
     pub written: Option<Written>,
-    /// False for the previous release, and for older ones.
-    pub names_version: bool,
 }
 
 /// Checks handshakes for this node.
@@ -78,8 +76,9 @@ impl HandshakeRefusal {
         Self::new(ErrorCode::TooBusy, sentence)
     }
 
-    pub fn too_old(sentence: String) -> Self {
-        Self::new(ErrorCode::UpgradeRequired, sentence)
+    /// A node that wants to join shows the code at the end in its status.
+    fn too_old(sentence: &str) -> Self {
+        Self::new(ErrorCode::UpgradeRequired, format!("{sentence} [TOO_OLD]"))
     }
 
     pub fn stopping() -> Self {
@@ -127,7 +126,7 @@ impl Handshake {
             return Err(self.misdirected(sentence));
         }
         if let Some(sentence) = older_release(&caller.node_id, headers) {
-            return Err(HandshakeRefusal::too_old(sentence));
+            return Err(HandshakeRefusal::too_old(&sentence));
         }
         if let Some(target) = text(headers, HEADER_TARGET)
             && target != self.node_id.as_str()
@@ -257,7 +256,6 @@ pub fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
         ),
     };
     Ok(Caller {
-        names_version: headers.contains_key(HEADER_VERSION),
         node_id: node_id.ok_or_else(|| bad(HEADER_NODE))?,
         generation: generation.ok_or_else(|| bad(HEADER_GENERATION))?,
         cluster,
@@ -275,7 +273,7 @@ pub fn caller_that_lists(
     let is_for_node =
         text(headers, HEADER_TARGET)? == node.as_str() && text(headers, HOST.as_str())? == address;
     let caller = caller(headers).ok()?;
-    let is_listed = caller.written?.past?.listed.is_some();
+    let is_listed = caller.written?.past.listed.is_some();
     if !is_for_node || !is_listed || Some(&caller.cluster?) == ours {
         return None;
     }
@@ -299,6 +297,7 @@ fn has_token(headers: &HeaderMap, name: &str, token: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peers::handshake::HEADER_VERSION;
 
     const OURS: &str = "0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";
     const THEIRS: &str = "1b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";

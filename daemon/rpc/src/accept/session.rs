@@ -381,7 +381,6 @@ mod tests {
             cluster: None,
             directory: None,
             written: None,
-            names_version: true,
         };
         let session = run(there, caller, Arc::clone(handler), CancellationToken::new());
         tokio::spawn(session);

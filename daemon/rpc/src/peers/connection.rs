@@ -9,7 +9,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -52,8 +52,6 @@ pub enum Fault {
     Timeout,
     /// The request cannot be encoded; nothing was sent.
     Frame(CodecError),
-    /// As `Lost`, because the other node has answered with a topology of an older data format.
-    OlderFormat,
 }
 
 /// Cheap to clone; the connection closes when the last clone is dropped.
@@ -74,7 +72,6 @@ struct Shared {
     /// Milliseconds after `opened` at which bytes last arrived.
     active_ms: AtomicU64,
     /// Why the pending requests fail, if not with [`Fault::Lost`].
-    fault: OnceLock<Fault>,
     /// Notified by the first request after [`Health::Quiet`].
     resume_checks: Notify,
 }
@@ -120,7 +117,6 @@ impl Connection {
             closed: closed.clone(),
             opened: now,
             active_ms: AtomicU64::new(0),
-            fault: OnceLock::new(),
             resume_checks: Notify::new(),
         });
         let (read_half, write_half) = tokio::io::split(stream);
@@ -223,8 +219,7 @@ impl Future for Pending {
         if polled.is_ready() {
             self.id = None;
         }
-        let fault = || self.connection.shared.fault.get().cloned();
-        polled.map(|answer| answer.map_err(|_| fault().unwrap_or(Fault::Lost)))
+        polled.map(|answer| answer.map_err(|_| Fault::Lost))
     }
 }
 
@@ -362,10 +357,6 @@ where
     while let Some(Ok(body)) = frames.next().await {
         match codec::decode::<ResponseFrame>(&body) {
             Ok(frame) => shared.deliver(frame),
-            Err(CodecError::OlderFormat) => {
-                shared.fault.get_or_init(|| Fault::OlderFormat);
-                break;
-            }
             Err(error) => {
                 tracing::warn!(address = %shared.address, %error, "invalid response; closing the peer connection");
                 break;

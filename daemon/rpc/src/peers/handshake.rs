@@ -62,24 +62,8 @@ pub const HEADER_WRITTEN: &str = "x-ring-written";
 pub const HEADER_LINEAGE: &str = "x-ring-lineage";
 /// How the process of the responder was started, in JSON.
 pub const HEADER_PROCESS: &str = "x-ring-process";
-/// The version of the sender or responder; the previous release sends none.
+/// The version of the sender or responder.
 pub const HEADER_VERSION: &str = "x-ring-version";
-/// The previous release sends this instead, and refuses a node that does not.
-const HEADER_FORMAT_6: &str = "x-ring-format-6";
-/// Only for the previous release, which takes a caller without them for an older node. Without the second, it reports
-/// a write as done that an election may have hidden.
-const ABILITIES_OF_CALLER: [&str; 2] = [HEADER_FORMAT_6, "x-ring-read-only"];
-/// Only for the previous release, which sends each kind of request only to a node that offers it.
-const ABILITIES_OF_RESPONDER: [&str; 8] = [
-    HEADER_FORMAT_6,
-    "x-ring-echo",
-    "x-ring-figures",
-    "x-ring-batches",
-    "x-ring-groups",
-    "x-ring-commits",
-    "x-ring-usage",
-    "x-ring-watches",
-];
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member, and empty otherwise.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -278,9 +262,6 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
         .header(HEADER_NODE, hello.local.node_id.as_str())
         .header(HEADER_VERSION, release::CURRENT)
         .header(HEADER_GENERATION, hello.local.generation);
-    for ability in ABILITIES_OF_CALLER {
-        builder = builder.header(ability, 1);
-    }
     if let Some(cluster) = &hello.cluster {
         builder = builder.header(HEADER_CLUSTER, cluster.as_str());
     }
@@ -345,7 +326,7 @@ fn check_response(
             wanted: wanted.clone(),
         });
     }
-    // an older node may refuse this one first, because it misses the headers of its own formats
+    // an older node may refuse this one first, because it misses the headers of its own release
     let is_answer_to_upgrade = matches!(
         status,
         StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED
@@ -394,14 +375,16 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         unix_ms: text(HEADER_TIME).and_then(|ms| ms.parse().ok()),
         written: text(HEADER_WRITTEN).and_then(|written| written.parse().ok()),
         process: process_of(headers),
-        names_version: headers.contains_key(HEADER_VERSION),
     })
 }
 
-/// The refusal of a node whose request or response shows that it lacks data format 6.
+/// The refusal of a node whose request or response shows that it is too old.
 pub(crate) fn older_release(node: &NodeId, headers: &HeaderMap) -> Option<String> {
-    let is_older = !headers.contains_key(HEADER_VERSION) && !headers.contains_key(HEADER_FORMAT_6);
-    is_older.then(|| release::refusal(node, &format!("a release before {}", release::PREVIOUS)))
+    let Some(version) = headers.get(HEADER_VERSION) else {
+        return Some(release::refusal(node, "a release before 0.10.0"));
+    };
+    let version = String::from_utf8_lossy(version.as_bytes());
+    release::is_too_old(&version).then(|| release::refusal(node, &version))
 }
 
 pub(crate) fn lineage_of(headers: &HeaderMap) -> Option<Lineage> {
@@ -452,9 +435,6 @@ pub(crate) fn add_state_headers(
         insert_id(headers, HEADER_WRITTEN, &written.to_string());
     }
     headers.insert(HEADER_TIME, unix_ms().into());
-    for ability in ABILITIES_OF_RESPONDER {
-        headers.insert(ability, 1.into());
-    }
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

@@ -1,6 +1,6 @@
 //! Counts the hidden keys that have a value, so that the key counts which users see can omit them.
 //!
-//! The summary counts them like other keys, because the previous release reads it. So each start finds them anew.
+//! The summary counts them like other keys, as all releases have stored it. So each start finds them anew.
 
 use std::{
     collections::HashSet,

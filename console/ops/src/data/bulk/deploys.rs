@@ -26,11 +26,8 @@ impl Cluster {
             limit: Some(LIST_PAGE_MAX),
             ..ChangeSetsQuery::default()
         };
-        let mut sets = match self.patient.read(|node| node.change_sets(&query)).await {
-            // a cluster with a node of the previous release makes none
-            Err(error) if error.is_unsupported() => Vec::new(),
-            listed => listed?.change_sets,
-        };
+        let listed = self.patient.read(|node| node.change_sets(&query)).await?;
+        let mut sets = listed.change_sets;
         sets.retain(|set| set.keys > 0);
         Ok(sets)
     }

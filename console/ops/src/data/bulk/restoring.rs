@@ -89,7 +89,7 @@ impl Tally {
             self.refused.push(format!("{:?}: {why}", entry.key));
             return false;
         }
-        // the previous release puts them into its backups
+        // the backups of 0.9.0 have them
         if is_hidden(&entry.key) {
             return false;
         }

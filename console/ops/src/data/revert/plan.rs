@@ -41,7 +41,7 @@ impl Line {
 pub struct Head {
     pub cluster_id: String,
     pub to: Timestamp,
-    /// Of the steps' keys, which are in byte order. A plan for one key has none, and neither has an older plan.
+    /// Of the steps' keys, which are in byte order. A plan for one key has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
     /// Of `prefix`, at the time of the preview.
@@ -165,6 +165,10 @@ pub fn check(plan: &File) -> anyhow::Result<(Head, Summary)> {
         match line {
             Line::Step(_) => count += 1,
             Line::End(summary) if summary.steps == count && matches!(lines.read(), Ok(None)) => {
+                ensure!(
+                    count <= 1 || head.prefix.is_some(),
+                    "it names no prefix, so it could mix two deploys; make the plan again"
+                );
                 return Ok((head, summary));
             }
             _ => break,

@@ -76,11 +76,7 @@ pub struct Outdated;
 
 /// It leaves out a change set that is being applied, which outdates a preview when it ends, and prevents a commit.
 async fn deployed(client: &Client, prefix: &str) -> ringmaster_client::Result<Deployed> {
-    let listed = match change_sets::list(client, prefix, None, LIST_PAGE_MAX).await {
-        // a node of the previous release has none
-        Err(error) if error.is_unsupported() => return Ok(Deployed::default()),
-        listed => listed?,
-    };
+    let listed = change_sets::list(client, prefix, None, LIST_PAGE_MAX).await?;
     let sets = listed.change_sets.into_iter().rev();
     let ended = sets.take_while(|set| set.state != ChangeSetState::Applying);
     Ok(Deployed {

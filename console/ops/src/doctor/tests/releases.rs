@@ -19,16 +19,9 @@ fn runs(scene: &mut Scene, node: &str, version: &str) {
 
 fn too_old() -> Scene {
     let mut scene = fixture::healthy();
-    runs(&mut scene, "node-1", "0.9.0");
-    runs(&mut scene, "node-2", "0.8.0");
-    runs(&mut scene, "node-3", "0.8.0");
-    scene
-}
-
-fn in_rollback_window() -> Scene {
-    let mut scene = fixture::healthy();
-    let ring = scene.cluster.ring.as_mut().expect("a ring");
-    ring.value.accepts_format_6 = false;
+    runs(&mut scene, "node-1", "0.10.0");
+    runs(&mut scene, "node-2", "0.9.0");
+    runs(&mut scene, "node-3", "0.9.0");
     scene
 }
 
@@ -36,27 +29,22 @@ fn in_rollback_window() -> Scene {
 fn no_operation_stops_a_node_or_changes_the_ring_of_an_unsupported_cluster() {
     use OperationKind::{Drain, Order, Refill, Resume, Start};
     let members = format!(
-        "node-2 and node-3 run 0.8.0, which this console does not support; {}",
+        "node-2 and node-3 run 0.9.0, which this console does not support; {}",
         upgrade_advice()
     );
-    let window = "the cluster is still in its rollback window; let all nodes run 0.9.0 until";
-    for (scene, expected) in [
-        (too_old(), members.as_str()),
-        (in_rollback_window(), window),
-    ] {
-        for kind in OperationKind::iter() {
-            let refusal = Request::new(kind, [id("node-1")]).check(&scene.cluster);
-            let is_refused = refusal.as_ref().is_err_and(|why| why.starts_with(expected));
-            let is_harmless = matches!(kind, Drain | Resume | Start | Order | Refill);
-            assert_eq!(is_refused, !is_harmless, "{kind:?}: {refusal:?}");
-        }
+    let scene = too_old();
+    for kind in OperationKind::iter() {
+        let refusal = Request::new(kind, [id("node-1")]).check(&scene.cluster);
+        let is_refused = refusal.as_ref().is_err_and(|why| why.starts_with(&members));
+        let is_harmless = matches!(kind, Drain | Resume | Start | Order | Refill);
+        assert_eq!(is_refused, !is_harmless, "{kind:?}: {refusal:?}");
     }
 }
 
 #[test]
 fn only_the_current_version_of_a_member_that_runs_counts() {
     let mut dead = fixture::one_dead();
-    runs(&mut dead, "node-3", "0.8.0");
+    runs(&mut dead, "node-3", "0.9.0");
     assert_eq!(dead.cluster.unsupported(), None);
 
     let mut scene = too_old();
@@ -67,14 +55,14 @@ fn only_the_current_version_of_a_member_that_runs_counts() {
     let silent = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
     silent.status = None;
     let reason = scene.cluster.unsupported().expect("node-3").reason();
-    assert!(reason.starts_with("node-3 runs 0.8.0, which"), "{reason}");
+    assert!(reason.starts_with("node-3 runs 0.9.0, which"), "{reason}");
 }
 
 #[test]
 fn a_node_that_is_too_old_does_not_merge() {
     let mut scene = fixture::changes::two_clusters();
     change_status(&mut scene, "node-9", |own| {
-        own.node.version = "0.8.0".into();
+        own.node.version = "0.9.0".into();
     });
     let sides = scene.cluster.proposed_merge(scene.now_ms).expect("a merge");
     let unmet = Request::merge(sides).unmet(&scene.cluster).next();
@@ -83,33 +71,33 @@ fn a_node_that_is_too_old_does_not_merge() {
 
 #[test]
 fn one_finding_names_both_ways_to_upgrade() {
-    let mut all_older = too_old();
-    runs(&mut all_older, "node-1", "0.8.0");
-    for mut scene in [all_older, in_rollback_window()] {
-        change_status(&mut scene, "node-2", |own| own.node.program_replaced = true);
-        assert_eq!(codes(&scene), [Code::ReleaseUnsupported]);
-        let advice = findings(&scene)[0].fix.join(" ");
-        let ways = ["0.9.0", ", or stop "];
-        assert!(ways.iter().all(|way| advice.contains(way)), "{advice}");
-    }
+    let mut scene = too_old();
+    runs(&mut scene, "node-1", "0.9.0");
+    change_status(&mut scene, "node-2", |own| own.node.program_replaced = true);
+    assert_eq!(codes(&scene), [Code::ReleaseUnsupported]);
+    let advice = findings(&scene)[0].fix.join(" ");
+    let ways = ["0.10.0", ", or stop "];
+    assert!(ways.iter().all(|way| advice.contains(way)), "{advice}");
 }
 
 /// The bundle of an older release was saved for its incident.
 #[test]
 fn an_incident_comes_before_the_release() {
     let mut scene = fixture::one_dead();
-    runs(&mut scene, "node-1", "0.8.0");
+    runs(&mut scene, "node-1", "0.9.0");
     assert_eq!(codes(&scene), [Code::MemberDead, Code::ReleaseUnsupported]);
 }
 
 #[test]
 fn builds_are_listed_in_the_order_of_their_releases() {
     let mut scene = fixture::healthy();
-    runs(&mut scene, "node-2", "0.9.0");
+    runs(&mut scene, "node-1", "0.100.0");
+    runs(&mut scene, "node-2", "0.99.0");
+    runs(&mut scene, "node-3", "0.100.0");
     assert_eq!(codes(&scene), [Code::VersionsMixed]);
     let expected = [
-        "0.9.0 (4f0c2aa): node-2",
-        "0.10.0 (4f0c2aa): node-1 and node-3",
+        "0.99.0 (4f0c2aa): node-2",
+        "0.100.0 (4f0c2aa): node-1 and node-3",
     ];
     assert_eq!(findings(&scene)[0].evidence, expected);
 }

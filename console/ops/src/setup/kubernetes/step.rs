@@ -241,11 +241,13 @@ mod tests {
     #[test]
     fn no_pod_of_an_unsupported_cluster_is_stopped_or_added() {
         let nodes = Ok(Nodes {
-            unsupported: Some(Unsupported::RollbackWindow),
+            unsupported: Some(Unsupported {
+                members: Vec::new(),
+            }),
             ..nodes(3, &[])
         });
         for (pods, size) in [("ooo", None), ("coo", None), ("uuu", Some(5))] {
-            assert_eq!(step(pods, &nodes, size), "Refuse(RollbackWindow)", "{pods}");
+            assert!(step(pods, &nodes, size).starts_with("Refuse("), "{pods}");
         }
     }
 

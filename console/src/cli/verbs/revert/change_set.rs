@@ -32,10 +32,7 @@ use crate::{
         args::{Common, RevertArgs},
         error::{CliError, Result},
         long_work::OBSERVER,
-        verbs::{
-            history::{of_reading, revert_command, undo_command},
-            sync::announce_refusal,
-        },
+        verbs::history::{of_reading, revert_command, undo_command},
     },
     exit::{self, Exit},
     output::{Output, notice, report},
@@ -86,7 +83,6 @@ pub async fn preview(
     if preview.steps() > 0 {
         let mut arguments = vec!["--change-set".to_owned(), set.id.clone()];
         arguments.extend(args.out_of_order.then(|| "--out-of-order".to_owned()));
-        announce_refusal(client).await.map_err(CliError::Read)?;
         report_only_a_plan(&revert_command(client, arguments, Some("--yes")));
     } else if is_in_effect {
         report!("the plan changes no key");

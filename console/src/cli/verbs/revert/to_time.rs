@@ -35,10 +35,7 @@ use crate::{
         error::{CliError, Result},
         long_work::OBSERVER,
         moment,
-        verbs::{
-            history::{including, of_reading, prefix_hint},
-            sync::announce_refusal,
-        },
+        verbs::history::{including, of_reading, prefix_hint},
     },
     exit::{self, Exit},
     output::{Output, report},
@@ -81,9 +78,6 @@ pub async fn run(client: &Client, common: &Common, args: &RevertArgs) -> Result<
     };
     if let Some(path) = path.as_deref().filter(|_| args.yes) {
         return apply(client, (path, summary), document, output).await;
-    }
-    if summary.steps > 0 && matches!(wanted.keys, Keys::Prefix(_)) {
-        announce_refusal(client).await.map_err(CliError::Read)?;
     }
     output.json(&Document {
         plan: path.as_deref(),

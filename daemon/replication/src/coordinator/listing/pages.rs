@@ -77,7 +77,7 @@ impl Inner {
             let partitions = own.iter().map(|(p, _)| *p).collect();
             let (prefix, after) = (query.prefix.to_owned(), query.after.map(str::to_owned));
             let limit = share(query.limit, own.len(), listed.len()) as u32;
-            if !query.values || self.ctx.client.runs_previous_release(id) {
+            if !query.values {
                 return Request::ListKeys {
                     partitions,
                     prefix,

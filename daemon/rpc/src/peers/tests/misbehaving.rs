@@ -19,7 +19,7 @@ async fn server_sending(bytes: &'static [u8]) -> String {
 }
 
 const WELCOME: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\n\
-    upgrade: ringmaster-peer/1\r\nx-ring-node: b\r\nx-ring-format-6: 1\r\n\r\n";
+    upgrade: ringmaster-peer/1\r\nx-ring-node: b\r\nx-ring-version: 1.0.0\r\n\r\n";
 
 #[tokio::test]
 async fn servers_other_than_ringd_are_described() {
@@ -31,7 +31,7 @@ async fn servers_other_than_ringd_are_described() {
         ),
         (
             b"HTTP/1.1 101 Switching\r\nconnection: upgrade\r\nupgrade: h2c\r\n\
-              x-ring-node: b\r\nx-ring-format-6: 1\r\n\r\n",
+              x-ring-node: b\r\nx-ring-version: 1.0.0\r\n\r\n",
             "h2c",
         ),
     ];
@@ -56,10 +56,12 @@ async fn the_error_message_of_a_refusing_node_is_reported() {
     assert_eq!(error.to_string(), format!("{address}: this is stopping"));
 }
 
-/// It accepts this node, or refuses it for a header of an older data format.
+/// It accepts this node, or refuses it for lack of a header.
 #[tokio::test]
-async fn a_node_without_data_format_6_is_too_old() {
-    let responses: [&[u8]; 2] = [
+async fn a_node_without_a_version_or_with_an_older_one_is_too_old() {
+    let responses: [&[u8]; 3] = [
+        b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: ringmaster-peer/1\r\n\
+          x-ring-node: b\r\nx-ring-version: 0.9.9\r\n\r\n",
         b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: ringmaster-peer/1\r\n\
           x-ring-node: b\r\n\r\n",
         b"HTTP/1.1 426 Upgrade Required\r\nx-ring-node: b\r\ncontent-length: 0\r\n\r\n",
@@ -119,7 +121,7 @@ async fn invalid_and_oversized_responses_close_the_connection() {
 async fn the_server_closes_connections_with_invalid_frames() {
     let node = start("b", Some(OURS)).await;
     let hello = "GET /internal/peer HTTP/1.1\r\nhost: b\r\nconnection: upgrade\r\n\
-        upgrade: ringmaster-peer/1\r\nx-ring-node: a\r\nx-ring-generation: 1\r\nx-ring-format-6: 1\r\n\r\n";
+        upgrade: ringmaster-peer/1\r\nx-ring-node: a\r\nx-ring-generation: 1\r\nx-ring-version: 1.0.0\r\n\r\n";
     let frames: [&[u8]; 3] = [
         &[0xff, 0xff, 0xff, 0xff],
         &[0, 0, 0, 2, 1, 2],

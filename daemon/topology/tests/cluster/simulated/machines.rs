@@ -77,7 +77,7 @@ impl World {
         };
         let written = Written {
             position,
-            past: None,
+            past: ringd_rpc::written::Past::default(),
         };
         let hello = client.forks.lineage();
         let has_forked = server.forks.check(&caller.id, &hello).is_err();

@@ -131,9 +131,8 @@ pub async fn list(
         let (found, number) = sets
             .read_between(&request.prefix, since.flatten(), list)
             .await?;
-        // the previous release refuses a cursor with a number
-        let has_number = found.after.is_some() && sets.members_of_previous_release().is_empty();
-        (found, has_number.then_some(number))
+        let number = found.after.is_some().then_some(number);
+        (found, number)
     } else {
         (service.list(&request).await?, None)
     };

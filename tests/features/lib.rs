@@ -1,0 +1,1 @@
+//! This crate has no code; see its `Cargo.toml`.
