@@ -36,7 +36,7 @@ pub struct Rig {
     console: PathBuf,
     /// With the path of its binary.
     etcd: Option<(Etcd, PathBuf)>,
-    valkey: Option<(Valkey, PathBuf)>,
+    valkey: Option<Valkey>,
     /// Of the prefix that the last job has written or deleted.
     generation: Cell<u64>,
 }
@@ -69,7 +69,7 @@ impl Rig {
         }
         if let Some(path) = valkey {
             let valkey = Valkey::start(&path, dir).await?;
-            targets.push(rig.valkey.insert((valkey, path)).0.target());
+            targets.push(rig.valkey.insert(valkey).target());
         }
         for target in &targets {
             rig.write(target, LARGE, keys).await?;
@@ -148,19 +148,12 @@ impl Rig {
         Ok(command)
     }
 
-    /// The `valkey-cli` beside Valkey, or else `redis-cli`, for the Redis port or for Valkey.
-    pub fn redis_tool(&self, side: Side) -> Command {
-        let address = match (side, &self.valkey) {
-            (Side::Peer, Some((valkey, _))) => valkey.target().addresses.swap_remove(0),
+    /// Of the Redis port, or of Valkey.
+    pub fn redis_address(&self, side: Side) -> String {
+        match (side, &self.valkey) {
+            (Side::Peer, Some(valkey)) => valkey.target().addresses.swap_remove(0),
             _ => Node::redis_address(&self.cluster.nodes[0]),
-        };
-        let tool = self
-            .valkey
-            .as_ref()
-            .map(|(_, path)| path.with_file_name("valkey-cli"));
-        let mut command = Command::new(tool.unwrap_or_else(|| "redis-cli".into()));
-        command.args(["-u", &format!("redis://{address}")]);
-        command
+        }
     }
 }
 

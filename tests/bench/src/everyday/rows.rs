@@ -6,12 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::TryStreamExt;
 use http_body_util::Full;
 use hyper::Request;
 use serde::{Deserialize, de::IgnoredAny};
+use test_support::redis::{Redis, Resp};
 use tokio::process::Command;
 
 use super::rig::{LARGE, Rig, SMALL, SMALL_KEYS, key, timed};
@@ -115,10 +116,7 @@ impl Row {
             Self::LargeHttp | Self::FirstWatch => {
                 return over_http(rig, side, LARGE, rig.keys).await;
             }
-            Self::Scan => {
-                let words = ["--scan", "--count", "1000", "--pattern", "large/*"];
-                return Ok(timed(rig.redis_tool(side).args(words), rig.keys).await?.0);
-            }
+            Self::Scan => return scan(rig, side).await,
             // etcd has no such tools, so a program writes the keys in transactions
             Self::Import | Self::Restore | Self::Sync if side == Side::Peer => {
                 let began = Instant::now();
@@ -212,6 +210,29 @@ async fn over_http(rig: &Rig, side: Side, prefix: &str, keys: u64) -> anyhow::Re
         cursor = format!("&cursor={next}");
     }
     ensure!(read == keys, "{read} of {keys} keys");
+    Ok(began.elapsed())
+}
+
+/// `redis-cli --scan` of Debian 12 cannot set `COUNT`.
+async fn scan(rig: &Rig, side: Side) -> anyhow::Result<Duration> {
+    let mut redis = Redis::connect(&rig.redis_address(side)).await?;
+    let (began, mut read, mut cursor) = (Instant::now(), 0, "0".to_owned());
+    loop {
+        let words = ["SCAN", &cursor, "MATCH", "large/*", "COUNT", "1000"];
+        let reply = redis.send(&words).await?;
+        let Resp::Array(parts) = &reply else {
+            bail!("SCAN has failed: {reply:?}");
+        };
+        let [Resp::Bulk(next), Resp::Array(keys)] = &parts[..] else {
+            bail!("not a page of SCAN: {reply:?}");
+        };
+        read += keys.len() as u64;
+        cursor = String::from_utf8(next.clone())?;
+        if cursor == "0" {
+            break;
+        }
+    }
+    ensure!(read >= rig.keys, "{read} of {} keys", rig.keys);
     Ok(began.elapsed())
 }
 
