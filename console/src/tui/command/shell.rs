@@ -1,5 +1,7 @@
 //! Reads a line of the prompt with the parser of the command line. A flag takes effect, or the line is refused.
 
+use std::sync::{LazyLock, Mutex, PoisonError};
+
 use clap::{FromArgMatches, Subcommand as _, parser::ValueSource};
 use ringmaster_client::history::Keys;
 use ringmaster_ops::{
@@ -122,7 +124,11 @@ fn with_home(word: String) -> String {
 }
 
 fn read(words: &[String], applies: fn(&str) -> bool) -> Result<BatchVerb, String> {
-    let mut parser = BatchVerb::augment_subcommands(clap::Command::new("").no_binary_name(true));
+    // the menu reads a line of each subcommand for every typed letter
+    static PARSER: LazyLock<Mutex<clap::Command>> = LazyLock::new(|| {
+        BatchVerb::augment_subcommands(clap::Command::new("").no_binary_name(true)).into()
+    });
+    let mut parser = PARSER.lock().unwrap_or_else(PoisonError::into_inner);
     let matches = parser
         .try_get_matches_from_mut(words)
         .map_err(|e| in_one_line(&e))?;

@@ -158,7 +158,8 @@ fn with(ring: &RingView, member: usize) -> Vec<Bar> {
     let live = |part: &Part| {
         part.live + usize::from(part.replicas.contains(&member) && part.missing.contains(&member))
     };
-    let no_quorum = ring.parts.iter().filter(|part| live(part) < ring.quorum());
+    let quorum = ring.quorum();
+    let no_quorum = ring.parts.iter().filter(|part| live(part) < quorum);
     tally(ring, live, no_quorum.count())
 }
 
@@ -166,11 +167,9 @@ fn with(ring: &RingView, member: usize) -> Vec<Bar> {
 fn tally(ring: &RingView, live: impl Fn(&Part) -> usize, no_quorum: usize) -> Vec<Bar> {
     let lives = || ring.parts.iter().map(&live);
     let served = ring.parts.len().saturating_sub(no_quorum);
-    let all = lives()
-        .filter(|live| *live == ring.copies())
-        .count()
-        .min(served);
-    let short = || lives().filter(|live| (ring.quorum()..ring.copies()).contains(live));
+    let (quorum, copies) = (ring.quorum(), ring.copies());
+    let all = lives().filter(|live| *live == copies).count().min(served);
+    let short = || lives().filter(|live| (quorum..copies).contains(live));
     let bar = |class: Copies| Bar {
         class,
         tone: class.tone(),
