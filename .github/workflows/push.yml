@@ -18,4 +18,8 @@ jobs:
         with:
           fetch-depth: 0 # releases are built from their commits
       - uses: ./.github/actions/prepare
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/ringmaster/build
+          key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/run
