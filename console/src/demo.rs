@@ -23,18 +23,17 @@ use ringmaster_client::{
     Client,
     admin::{Access, Node},
 };
+use ringmaster_data::restore;
 use ringmaster_ops::{
     cluster::Target,
     collect::{collector::ask_each, connect},
-    data::restore,
     format::plural,
     operations::procedure::{
         Gate,
         clean::gates::{agreed, seen_up},
     },
 };
-use ringmaster_shared::api::versions::ALL_KEYS;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::versions::ALL_KEYS, id::NodeId};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, ChildStdin, Command};

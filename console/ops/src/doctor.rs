@@ -122,7 +122,7 @@ fn apply_rules(case: &Case) -> Vec<Finding> {
 
 /// The findings about the cluster itself, as of its member list, without those about a connection. Their steps lack the
 /// prerequisites, which depend on these findings.
-pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     let Some(viewer) = &cluster.status else {
         return Vec::new();
     };

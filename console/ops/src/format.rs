@@ -2,7 +2,7 @@
 //!
 //! Every function accepts any input. Widths are in terminal cells, not bytes.
 
-pub(crate) mod keys;
+pub mod keys;
 
 use std::{borrow::Borrow, fmt::Write, time::Duration};
 

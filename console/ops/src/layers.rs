@@ -3,10 +3,9 @@
 use test_base::sources::{self, Source};
 
 /// A module imports only those after it.
-const LAYERS: [&str; 8] = [
+const LAYERS: [&str; 7] = [
     "setup",
     "operations",
-    "data",
     "collect",
     "doctor",
     "cluster",
@@ -25,35 +24,6 @@ fn no_folder_imports_one_above_it() {
         let own = rank(layer).unwrap_or_else(|| panic!("{layer} has no place in LAYERS"));
         for used in source.imports().into_iter().filter_map(rank) {
             assert!(used >= own, "{} imports {}", path.display(), LAYERS[used]);
-            imports += 1;
-        }
-    }
-    assert!(imports > 0, "no import was found");
-}
-
-#[test]
-fn no_module_of_data_imports_one_above_it() {
-    #[rustfmt::skip]
-    const ORDER: [&str; 19] = [
-        "sync", "revert", "history", "delete", "restore", "backup", "redis_import", "search", "siblings", "lock", "watch",
-        "lifetime", "value",
-        "change_sets", "bulk",
-        "archive", "key_lines", "diff", "exclusions",
-    ];
-    let rank = |name: &str| ORDER.iter().position(|module| *module == name);
-    let mut imports = 0;
-    for source in sources::of_crate(env!("CARGO_MANIFEST_DIR")) {
-        let Some(module) = source.module_in("data") else {
-            continue;
-        };
-        let own = rank(module).unwrap_or_else(|| panic!("{module} has no place in ORDER"));
-        for used in source.imports_in("data").into_iter().filter_map(rank) {
-            assert!(
-                used >= own,
-                "{} imports {}",
-                source.path.display(),
-                ORDER[used]
-            );
             imports += 1;
         }
     }

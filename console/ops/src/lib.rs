@@ -3,7 +3,7 @@
 //! Nothing here parses arguments, draws, prints or chooses an exit code. Decisions are pure functions of what the nodes
 //! answered; runners send requests through [`ringmaster_client`] and report their progress as values.
 //!
-//! Each folder has one role, and imports only those after it: [`setup`], [`operations`], [`data`], [`collect`],
+//! Each folder has one role, and imports only those after it: [`setup`], [`operations`], [`collect`],
 //! [`doctor`], [`cluster`]. The last two send no request.
 
 #[cfg(test)]
@@ -11,7 +11,6 @@ extern crate self as ringmaster_ops; // the fixtures name this crate as other cr
 
 pub mod cluster;
 pub mod collect;
-pub mod data;
 pub mod doctor;
 #[cfg(test)]
 #[path = "../../../tests/fixtures/ops/mod.rs"]

@@ -10,4 +10,5 @@ pub mod procedure;
 pub mod progress;
 pub mod refill;
 pub mod repair;
+pub mod siblings;
 pub mod wait;

@@ -36,14 +36,16 @@ use clap::{
     parser::ValueSource,
 };
 use clap_complete::Shell;
-use ringmaster_ops::data::redis_import::credentials_in;
+use common::Purpose;
+use ringmaster_data::redis_import::credentials_in;
 use ringmaster_shared::time;
+
+use crate::output::Output;
 
 pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
 pub use bundle::{BundleArgs, OpenArgs};
 pub use cert::{CertArgs, CertVerb};
 pub use cluster::{AdoptArgs, KeyringVerb, RefillArgs, RestartArgs};
-use common::Purpose;
 pub use common::{Common, Naming, Origin, Rank};
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
@@ -62,8 +64,6 @@ pub use sync::SyncArgs;
 pub use token::{RevokeArgs, TokenArgs, TokenVerb};
 pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, ttl};
-
-use crate::output::Output;
 
 /// Operator's console of a ringd cluster.
 ///

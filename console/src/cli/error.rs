@@ -3,9 +3,8 @@
 use std::{fmt::Display, io, process::ExitCode};
 
 use ringmaster_client::{Error as ClientError, Outcome};
-use ringmaster_ops::{
-    cluster::release::Unsupported, data::bulk, operations::procedure::Refusal, setup,
-};
+use ringmaster_data::bulk;
+use ringmaster_ops::{cluster::release::Unsupported, operations::procedure::Refusal, setup};
 
 use crate::{
     exit::{self, Exit},

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringmaster_ops::{data::bulk::Observer, format};
+use ringmaster_data::bulk::Observer;
+use ringmaster_ops::format;
 
 use crate::output::{notice, report, show_progress};
 

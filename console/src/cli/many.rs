@@ -10,7 +10,8 @@ use ringmaster_client::{
     Client, Error as ClientError, Outcome,
     admin::{KeyAnswer, time_left},
 };
-use ringmaster_ops::{data::key_lines::KeyLines, format};
+use ringmaster_data::key_lines::KeyLines;
+use ringmaster_ops::format;
 use ringmaster_shared::{
     api::{
         data::{BatchDelete, BatchPut, BatchResponse, BatchResult},

@@ -65,7 +65,8 @@ use ringmaster_client::{
     Client,
     admin::{Access, Node, REPORT_SILENCE_AFTER},
 };
-use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::bulk::Cluster};
+use ringmaster_data::bulk::Cluster;
+use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect};
 use serde::Serialize;
 
 use crate::{

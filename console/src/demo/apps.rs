@@ -11,7 +11,8 @@ use ringmaster_client::{
     Client, Lock,
     admin::{Access, Content, Names},
 };
-use ringmaster_ops::{collect::connect::provider, data::change_sets};
+use ringmaster_data::change_sets;
+use ringmaster_ops::collect::connect::provider;
 use ringmaster_shared::api::change_sets::{BeginRequest, PlannedWrite, UploadRequest};
 use serde_json::Value;
 use tokio::{

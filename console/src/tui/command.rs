@@ -226,7 +226,8 @@ pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<Str
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_ops::{data::lifetime::Lifetime, operations::progress::ProcedureKind};
+    use ringmaster_data::lifetime::Lifetime;
+    use ringmaster_ops::operations::progress::ProcedureKind;
     use ringmaster_shared::json_text::JsonText;
 
     use super::*;

@@ -10,14 +10,14 @@ use ringmaster_client::{
     Client, Consistency, Error as ClientError, ErrorCode, Outcome,
     admin::{Condition, Content, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
+use ringmaster_data::{
+    history::{self, Changes},
+    lifetime::{Lifetime, set_ttl},
+    watch::batches::Batch,
+};
 use ringmaster_ops::{
     cluster::{LinkView, Report, Target},
     collect::link::driver::Update,
-    data::{
-        history::{self, Changes},
-        lifetime::{Lifetime, set_ttl},
-        watch::batches::Batch,
-    },
     doctor::culprits::Inquiry,
     operations::{
         merge::{Plan, Sides},
@@ -25,9 +25,9 @@ use ringmaster_ops::{
         progress::{ProcedureCommand, Progress},
     },
 };
-use ringmaster_shared::api::change_sets::{ChangeSet, PlanEntry};
 use ringmaster_shared::{
     api::{
+        change_sets::{ChangeSet, PlanEntry},
         contents::PrefixSize,
         data::{ListResponse, ReadResponse, ReplicasResponse, WriteResponse},
         limits::{LimitOrder, LimitsResponse},

@@ -18,14 +18,15 @@ use std::{
 
 use futures_util::future::join_all;
 use jiff::{Timestamp, tz::TimeZone};
+use request::Requests;
 use ringmaster_client::Client;
+use ringmaster_data::{revert::plan, siblings};
 use ringmaster_ops::{
     cluster::{Report, Target},
     collect::{
         Collector, connect,
         link::driver::{self, LinkHandle},
     },
-    data::revert::plan,
     operations::{
         merge::{self, Sides},
         order::NodeOrder,
@@ -53,7 +54,6 @@ use crate::{
         terminal::{self, Input, Screen},
     },
 };
-use request::Requests;
 
 /// Queued network messages; network tasks wait while the queue is full.
 const QUEUE: usize = 256;
@@ -362,12 +362,17 @@ impl Loop {
                     .current_addresses()
                     .await;
                 let client = client.with_endpoints(&members);
-                Runner::new(client, targets, job, progress, cancelled)
+                Runner::new(client, targets, job, progress, cancelled, siblings::count)
                     .run()
                     .await;
             }),
             ProcedureCommand::Merge { plan, into } => tokio::spawn(merge::run_as_procedure(
-                client, plan, into, progress, cancelled,
+                client,
+                plan,
+                into,
+                progress,
+                cancelled,
+                siblings::count,
             )),
             ProcedureCommand::Cancel => {
                 if let Some(run) = &self.procedure {

@@ -17,6 +17,9 @@ use ringmaster_shared::{api::health::StatusResponse, id::NodeId};
 
 use crate::cluster::{restart::is_progressing, state::describe_state};
 
+/// The test key of a restart, which deletes it at its end.
+pub const CANARY_KEY: &str = "ringmaster:canary";
+
 /// The state of a gate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Gate {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, builder::RangedU64ValueParser};
 use ringmaster_client::history::Keys;
-use ringmaster_ops::data::history::CHANGES_MAX;
+use ringmaster_data::history::CHANGES_MAX;
 use ringmaster_shared::{
     api::{change_sets, versions::ROWS_DEFAULT},
     time::Moment,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use ringmaster_ops::data::redis_import::is_url;
+use ringmaster_data::redis_import::is_url;
 
 pub fn destination() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| match mistake(&path) {

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use clap::Args;
-use ringmaster_ops::data::delete;
+use ringmaster_data::delete;
 use ringmaster_shared::api::versions::ALL_KEYS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

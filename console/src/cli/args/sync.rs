@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use ringmaster_ops::data::exclusions::Exclusions;
+use ringmaster_data::exclusions::Exclusions;
 use ringmaster_shared::api::change_sets;
 
 use super::{paths, prefix::Prefix, values::OutputArgs};

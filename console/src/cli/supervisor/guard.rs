@@ -20,7 +20,7 @@ use std::{
 };
 
 use ringmaster_client::{Lock, Lost};
-use ringmaster_ops::data::lock::expiring::{Expiring, StopTimes};
+use ringmaster_data::lock::expiring::{Expiring, StopTimes};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::ioctl_fionbio,

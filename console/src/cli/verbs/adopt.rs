@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use ringmaster_client::{Client, admin::Access};
+use ringmaster_data::siblings;
 use ringmaster_ops::{
     collect::connect,
-    data::siblings,
     doctor::fix::node_flags,
-    operations::merge::{
-        self, Clients, Plan, Sides,
-        order::{Cause, Failure, MergeOrder, Note},
-        readiness,
+    operations::{
+        merge::{
+            self, Clients, Plan, Sides,
+            order::{Cause, Failure, MergeOrder, Note},
+            readiness,
+        },
+        siblings::Count,
     },
 };
 use ringmaster_shared::id::NodeId;
@@ -81,13 +84,13 @@ pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
     Ok(exit)
 }
 
-async fn count_siblings(client: &Client, args: &AdoptArgs) -> siblings::Count {
+async fn count_siblings(client: &Client, args: &AdoptArgs) -> Count {
     let output = args.output.output;
     output.lines([merge::COUNTING.to_owned()]);
     let merged = client.with_endpoints(&args.into);
     let count = tokio::select! {
-        count = siblings::Count::take(&merged) => count,
-        () = signals::ctrl_c() => siblings::Count::default(),
+        count = siblings::count(&merged) => count,
+        () = signals::ctrl_c() => Count::default(),
     };
     let flags = node_flags(Some(&args.into.join(",")), client.access());
     output.lines([count.sentence(&flags)]);

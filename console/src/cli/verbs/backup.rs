@@ -1,13 +1,11 @@
 //! `ringmaster backup`: saves all keys of a cluster, and removes old backups.
 
 use ringmaster_client::{Client, Error as ClientError};
-use ringmaster_ops::{
-    data::{
-        archive::{Backup, Catalog},
-        backup::{self, Created, Keep, Options, Suspicion},
-    },
-    format,
+use ringmaster_data::{
+    archive::{Backup, Catalog},
+    backup::{self, Created, Keep, Options, Suspicion},
 };
+use ringmaster_ops::format;
 use serde_json::json;
 
 use crate::{

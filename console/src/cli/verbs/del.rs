@@ -7,15 +7,13 @@ use ringmaster_client::{
     admin::{Condition, KeyAnswer, Mutation},
     history::Keys,
 };
-use ringmaster_ops::{
-    data::{
-        delete::{self, Prefix, Tally},
-        history,
-        key_lines::KeyLines,
-        lock::describe,
-    },
-    format::{self, key_line},
+use ringmaster_data::{
+    delete::{self, Prefix, Tally},
+    history,
+    key_lines::KeyLines,
+    lock::describe,
 };
+use ringmaster_ops::format::{self, key_line};
 use ringmaster_shared::{api::data::WriteResponse, error::ErrorCode};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_client::Client;
-use ringmaster_ops::data::bulk::cluster_time;
+use ringmaster_data::bulk::cluster_time;
 use ringmaster_ops::{
     collect::events::EventReader,
     doctor::reports::{Merged, first_of, merged},

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use ringmaster_client::Client;
-use ringmaster_ops::data::backup::export;
+use ringmaster_data::backup::export;
 
 use crate::{
     cli::{args::ExportArgs, error::Result, long_work::OBSERVER},

@@ -6,7 +6,8 @@ use ringmaster_client::{
     Client,
     admin::{Content, time_left},
 };
-use ringmaster_ops::{data::key_lines::KeyLines, format::age};
+use ringmaster_data::key_lines::KeyLines;
+use ringmaster_ops::format::age;
 use ringmaster_shared::{
     api::data::ReadResponse, collection::CollectionKind, error::ErrorCode, version::ValueType,
 };

@@ -4,11 +4,11 @@ mod change_sets;
 
 use jiff::Timestamp;
 use ringmaster_client::{Client, history::Keys};
+use ringmaster_data::{
+    bulk::cluster_time,
+    history::{self, Change, Changes, Wanted, diff, has_effect, time_text},
+};
 use ringmaster_ops::{
-    data::{
-        bulk::cluster_time,
-        history::{self, Change, Changes, Wanted, diff, has_effect, time_text},
-    },
     doctor::fix::connection_flags,
     format::{self, key_line},
 };

@@ -3,15 +3,13 @@
 use std::path::Path;
 
 use ringmaster_client::Client;
-use ringmaster_ops::{
-    data::{
-        archive::{Input, Rules, Skipped},
-        bulk::{Cluster, Connected, value_limit},
-        redis_import,
-        restore::Plan,
-    },
-    format,
+use ringmaster_data::{
+    archive::{Input, Rules, Skipped},
+    bulk::{Cluster, Connected, value_limit},
+    redis_import,
+    restore::Plan,
 };
+use ringmaster_ops::format;
 
 use super::restore::{NAMED, apply, begin, preview, undo_directory};
 use crate::{

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_ops::data::bulk::cluster_time;
+use ringmaster_data::bulk::cluster_time;
 use ringmaster_ops::operations::limits::{none_in_force, sentence, warnings};
 
 use crate::{

@@ -5,10 +5,10 @@ use ringmaster_client::{
     Claim, Client, ErrorCode,
     admin::{BULK_PAGE, ListQuery, PATIENT_TIMEOUT},
 };
+use ringmaster_data::{archive::Entry, search, siblings};
 use ringmaster_ops::{
     cluster::locks::Held,
     collect::{connect, holders},
-    data::{archive::Entry, search, siblings},
     format::{key_line, printable},
 };
 use ringmaster_shared::{api::data::ListResponse, time::TimeFormat};

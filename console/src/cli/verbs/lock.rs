@@ -11,13 +11,11 @@ use futures_util::{
     future::{FusedFuture, OptionFuture},
 };
 use ringmaster_client::{Client, Lock};
-use ringmaster_ops::{
-    data::lock::{
-        self, Missed, Wait,
-        expiring::{self, Expiring},
-    },
-    format::shell_word,
+use ringmaster_data::lock::{
+    self, Missed, Wait,
+    expiring::{self, Expiring},
 };
+use ringmaster_ops::format::shell_word;
 use ringmaster_shared::signals::is_new_request;
 use rustix::process::Signal;
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use ringmaster_client::Client;
+use ringmaster_data::bulk::cluster_time;
 use ringmaster_ops::{
     collect::logs::{self, NodeLine, Source},
-    data::bulk::cluster_time,
     format,
 };
 use ringmaster_shared::time::TimeFormat;

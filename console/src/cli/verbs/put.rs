@@ -8,7 +8,8 @@ use ringmaster_client::{
     Client, Expiry,
     admin::{Condition, Content, Mutation},
 };
-use ringmaster_ops::{data::value::value_of, format::shell_word};
+use ringmaster_data::value::value_of;
+use ringmaster_ops::format::shell_word;
 use ringmaster_shared::{api::data::WriteResponse, id::NodeId};
 
 use crate::{

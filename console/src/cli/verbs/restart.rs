@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use jiff::Timestamp;
 use ringmaster_client::Client;
+use ringmaster_data::siblings;
 use ringmaster_ops::{
     cluster::{Cluster, LinkView, Target},
     collect::{Collector, Probes},
@@ -155,7 +156,15 @@ async fn carry_out(
     let (progress, mut reports) = mpsc::channel(16);
     let (cancel, cancelled) = watch::channel(false);
     let kind = job.kind();
-    let runner = Runner::new(client.clone(), members, job, progress, cancelled).with_pause(pause);
+    let runner = Runner::new(
+        client.clone(),
+        members,
+        job,
+        progress,
+        cancelled,
+        siblings::count,
+    )
+    .with_pause(pause);
     let mut last = runner.progress().clone();
     let mut run = std::pin::pin!(runner.run());
     let mut interrupts = std::pin::pin!(interrupts);

@@ -7,17 +7,13 @@ use std::{
 
 use jiff::Timestamp;
 use ringmaster_client::Client;
-use ringmaster_ops::{
-    cluster::release::Unsupported,
-    data::{
-        archive::{Backup, Choice, Input, is_in_future},
-        backup::verify,
-        bulk::{Cluster, Connected, Tally},
-        restore::{Mismatch, MismatchKind, Plan, Restore, Selection, undo},
-    },
-    doctor::fix::connection_flags,
-    format,
+use ringmaster_data::{
+    archive::{Backup, Choice, Input, is_in_future},
+    backup::verify,
+    bulk::{Cluster, Connected, Tally},
+    restore::{Mismatch, MismatchKind, Plan, Restore, Selection, undo},
 };
+use ringmaster_ops::{cluster::release::Unsupported, doctor::fix::connection_flags, format};
 use ringmaster_shared::id::ClusterId;
 use serde_json::json;
 

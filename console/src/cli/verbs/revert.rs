@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use ringmaster_client::{Client, admin::Node, history::Keys};
-use ringmaster_ops::data::revert::{plan, selection::Selector};
+use ringmaster_data::revert::{plan, selection::Selector};
 use tempfile::NamedTempFile;
 
 use self::report::Document;

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use ringmaster_client::Client;
+use ringmaster_data::{
+    bulk::{Cluster, Refused},
+    change_sets::{self, Draft},
+    restore::undo,
+    sync::{Change, Folder, Source, Summary, Syncer, Wanted},
+};
 use ringmaster_ops::{
     collect::connect,
-    data::{
-        bulk::{Cluster, Refused},
-        change_sets::{self, Draft},
-        restore::undo,
-        sync::{Change, Folder, Source, Summary, Syncer, Wanted},
-    },
     format::{self, count, key_line},
 };
 use serde_json::json;

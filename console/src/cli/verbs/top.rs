@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::time_left};
-use ringmaster_ops::data::bulk::cluster_time;
+use ringmaster_data::bulk::cluster_time;
 use ringmaster_ops::{
     cluster::{
         locks::Held,

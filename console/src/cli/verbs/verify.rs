@@ -4,13 +4,11 @@
 use std::path::Path;
 
 use jiff::Timestamp;
-use ringmaster_ops::{
-    data::{
-        archive::{self, Choice, Row},
-        backup::{age_fault, verify},
-    },
-    format,
+use ringmaster_data::{
+    archive::{self, Choice, Row},
+    backup::{age_fault, verify},
 };
+use ringmaster_ops::format;
 use ringmaster_shared::id::ClusterId;
 
 use super::backup::print;

@@ -4,10 +4,8 @@ mod command;
 
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use ringmaster_client::{Client, Error as ClientError, admin::ListQuery};
-use ringmaster_ops::{
-    data::watch::news,
-    format::{self, printable, shell_word},
-};
+use ringmaster_data::watch::news;
+use ringmaster_ops::format::{self, printable, shell_word};
 use ringmaster_shared::api::watch::WatchEvent;
 use tokio::task::spawn_blocking;
 

@@ -4,9 +4,9 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 
 use clap::{FromArgMatches, Subcommand as _, parser::ValueSource};
 use ringmaster_client::history::Keys;
+use ringmaster_data::{lifetime::Lifetime, value::value_of};
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
-    data::{lifetime::Lifetime, value::value_of},
     operations::{
         order::NodeOrder,
         progress::{Job, ProcedureKind},

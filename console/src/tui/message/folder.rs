@@ -1,6 +1,6 @@
 //! The requests of the data screen that count or delete a folder, and their answers.
 
-use ringmaster_ops::data::delete::Tally;
+use ringmaster_data::delete::Tally;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FolderRequest {

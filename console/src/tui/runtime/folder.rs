@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use ringmaster_client::admin::Retry;
-use ringmaster_ops::data::{
+use ringmaster_data::{
     delete::{self, Prefix, Tally},
     history,
 };

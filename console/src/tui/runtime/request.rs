@@ -9,11 +9,9 @@ use std::{
 };
 
 use ringmaster_client::{Client, admin::Scope};
-use ringmaster_ops::data::change_sets;
+use ringmaster_data::{change_sets, history, siblings, watch::batches};
 use ringmaster_ops::{
     cluster::{Report, link::ClusterIds, side::SideUsage},
-    data::history,
-    data::{siblings, watch::batches},
     operations::change,
 };
 use tokio::{

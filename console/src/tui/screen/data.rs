@@ -26,11 +26,15 @@ pub mod undo;
 
 use std::{cell::Cell, collections::VecDeque};
 
+use browser::Browser;
+use changes::ChangeList;
+use cursor::Focus;
 use jiff::Timestamp;
+use live::Live;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition, history};
-use ringmaster_ops::{data::lifetime::Lifetime, format};
-
+use ringmaster_data::lifetime::Lifetime;
+use ringmaster_ops::format;
 use ringmaster_shared::folder::DELIMITERS;
 
 use super::interface::{
@@ -44,10 +48,6 @@ use crate::{
         scroll::{Scroll, Window},
     },
 };
-use browser::Browser;
-use changes::ChangeList;
-use cursor::Focus;
-use live::Live;
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], bindings: &[
@@ -316,7 +316,7 @@ impl Screen for Data {
             if list.shows_sets {
                 return Some(list.sets.set()?.id.clone());
             }
-            return Some(ringmaster_ops::data::history::time_text(
+            return Some(ringmaster_data::history::time_text(
                 list.change()?.version.at,
                 &ctx.times,
             ));

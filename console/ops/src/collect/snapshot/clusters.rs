@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// A slower endpoint is left out of [`of_endpoints`].
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// The advice of a verb that refuses endpoints of several clusters.
 pub const NAME_ONE: &str =
     "Name the nodes of one with --endpoint; `ringmaster doctor` proposes how to merge them";
@@ -35,7 +35,7 @@ pub async fn of_endpoints(client: &Client, limit: Option<Duration>) -> Option<St
 }
 
 /// Like [`of_endpoints`], for endpoints that are given with their cluster IDs.
-pub(crate) fn describe_endpoints<'a>(
+pub fn describe_endpoints<'a>(
     nodes: impl IntoIterator<Item = (&'a str, String)>,
 ) -> Option<String> {
     let (count, list) = several_clusters(nodes, |id, at| format!("{at} to {id}"))?;

@@ -11,9 +11,11 @@ use super::{
     order::{Cause, Failure, MergeOrder, Note, merge_one},
 };
 use crate::{
-    data::siblings,
     format,
-    operations::progress::{MERGE_TITLE, Progress, StepState, WAIT_SECONDS, record::Record},
+    operations::{
+        progress::{MERGE_TITLE, Progress, StepState, WAIT_SECONDS, record::Record},
+        siblings,
+    },
 };
 
 /// The last step of a merge, which cannot fail it.
@@ -58,6 +60,7 @@ pub async fn run_as_procedure(
     into: Vec<String>,
     progress: mpsc::Sender<Progress>,
     mut cancel: watch::Receiver<bool>,
+    count_siblings: siblings::Counter,
 ) {
     let began = Instant::now();
     let order = MergeOrder {
@@ -108,7 +111,7 @@ pub async fn run_as_procedure(
             record.log(COUNTING);
             let merged = client.with_endpoints(&order.into);
             let siblings = tokio::select! {
-                count = siblings::Count::take(&merged) => count,
+                count = count_siblings(&merged) => count,
                 _ = cancel.wait_for(|cancelled| *cancelled) => siblings::Count::default(),
             };
             let siblings = siblings.sentence(&[]);

@@ -159,6 +159,7 @@ async fn a_cancel_gives_no_order_to_the_next_node() {
         Vec::new(),
         progress,
         cancelled,
+        crate::operations::siblings::uncounted,
     ));
     let ended = async {
         loop {

@@ -20,6 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use canary::Canary;
 use ringmaster_client::{Client, Error as ClientError, admin::Order};
 use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -34,13 +35,15 @@ use crate::{
     cluster::{Target, messages::with_restart_command},
     collect::{Collector, Probes, Snapshot, connect::operator},
     format::with_node_id,
-    operations::progress::{
-        Job, Procedure, ProcedureKind, Progress, StepState,
-        lanes::{Move, Stage},
-        record::Record,
+    operations::{
+        progress::{
+            Job, Procedure, ProcedureKind, Progress, StepState,
+            lanes::{Move, Stage},
+            record::Record,
+        },
+        siblings,
     },
 };
-use canary::Canary;
 
 /// Limits of the pause between two checks of a gate.
 const POLL_MIN: Duration = Duration::from_millis(5);
@@ -114,6 +117,7 @@ pub struct Runner {
     /// Those of them whose requests in flight did not all end in time.
     with_slow_requests: BTreeSet<NodeId>,
     canary: Canary,
+    count_siblings: siblings::Counter,
 }
 
 impl Runner {
@@ -125,6 +129,7 @@ impl Runner {
         job: Job,
         progress: mpsc::Sender<Progress>,
         cancel: watch::Receiver<bool>,
+        count_siblings: siblings::Counter,
     ) -> Self {
         Self {
             client,
@@ -141,6 +146,7 @@ impl Runner {
             quiesced: Vec::new(),
             with_slow_requests: BTreeSet::new(),
             canary: Canary::default(),
+            count_siblings,
         }
     }
 

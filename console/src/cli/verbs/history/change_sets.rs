@@ -4,14 +4,12 @@ use std::pin::pin;
 
 use futures_util::TryStreamExt;
 use ringmaster_client::Client;
-use ringmaster_ops::{
-    data::{
-        change_sets::{self, NO_PLAN, counts_text, label, title},
-        history::time_text,
-        sync::Change,
-    },
-    format::{self, key_line},
+use ringmaster_data::{
+    change_sets::{self, NO_PLAN, counts_text, label, title},
+    history::time_text,
+    sync::Change,
 };
+use ringmaster_ops::format::{self, key_line};
 use ringmaster_shared::{api::change_sets::ChangeSet, time::TimeFormat};
 
 use super::{offer, undo_command};

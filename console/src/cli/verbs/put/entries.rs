@@ -4,7 +4,7 @@
 use std::fmt;
 
 use anyhow::{Context, ensure};
-use ringmaster_ops::data::archive::Entry;
+use ringmaster_data::archive::Entry;
 use ringmaster_shared::{
     api::data::{BatchPut, BatchPutRequest},
     json_text::JsonText,

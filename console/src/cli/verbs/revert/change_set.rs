@@ -2,21 +2,19 @@
 
 use jiff::Timestamp;
 use ringmaster_client::Client;
-use ringmaster_ops::{
-    data::{
-        bulk::{Cluster, Connected, cluster_time},
-        change_sets::{self, NO_PLAN, counts_text, title},
-        history::{Change, authors_text, time_text},
-        revert::{
-            Applied, Preview,
-            change_set::{Overtaken, Undo},
-            choice::{self, Choice},
-            plan::{self, Summary},
-            selection::{Selected, Selector},
-        },
+use ringmaster_data::{
+    bulk::{Cluster, Connected, cluster_time},
+    change_sets::{self, NO_PLAN, counts_text, title},
+    history::{Change, authors_text, time_text},
+    revert::{
+        Applied, Preview,
+        change_set::{Overtaken, Undo},
+        choice::{self, Choice},
+        plan::{self, Summary},
+        selection::{Selected, Selector},
     },
-    format::{self, key_line},
 };
+use ringmaster_ops::format::{self, key_line};
 use ringmaster_shared::{
     api::change_sets::{ChangeSet, ChangeSetState},
     time::TimeFormat,

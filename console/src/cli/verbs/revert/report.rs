@@ -3,10 +3,8 @@
 use std::path::Path;
 
 use ringmaster_client::history::Skip;
-use ringmaster_ops::{
-    data::revert::{Applied, Count, Preview, plan::Summary},
-    format::{self, key_line},
-};
+use ringmaster_data::revert::{Applied, Count, Preview, plan::Summary};
+use ringmaster_ops::format::{self, key_line};
 use ringmaster_shared::api::change_sets::ChangeSet;
 use serde::Serialize;
 

@@ -8,20 +8,18 @@ use ringmaster_client::{
     Client,
     history::{ChangeKind, Keys, Skip},
 };
-use ringmaster_ops::{
-    data::{
-        bulk::cluster_time,
-        history::{self, authors_text, just_before, time_text},
-        revert::{
-            Preview,
-            period::Period,
-            plan::{self, Summary},
-            selection,
-            to_time::{self, Outdated, Wanted},
-        },
+use ringmaster_data::{
+    bulk::cluster_time,
+    history::{self, authors_text, just_before, time_text},
+    revert::{
+        Preview,
+        period::Period,
+        plan::{self, Summary},
+        selection,
+        to_time::{self, Outdated, Wanted},
     },
-    format,
 };
+use ringmaster_ops::format;
 use ringmaster_shared::time::TimeFormat;
 
 use super::{

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_ops::{
-    data::bulk::cluster_time,
-    format::{age_short, between, shell_word},
-};
+use ringmaster_data::bulk::cluster_time;
+use ringmaster_ops::format::{age_short, between, shell_word};
 use ringmaster_shared::{
     api::{
         tokens::{TokenInfo, TokensResponse},

@@ -8,7 +8,8 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use ringmaster_ops::{data::watch::Runs, format::shell_word};
+use ringmaster_data::watch::Runs;
+use ringmaster_ops::format::shell_word;
 use ringmaster_shared::api::watch::WatchEvent;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::time::{Instant, sleep_until};

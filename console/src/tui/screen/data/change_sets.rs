@@ -1,13 +1,11 @@
 //! The change sets in the history of a folder, and the difference that the selected one has made.
 
-use ringmaster_ops::{
-    data::{
-        change_sets::{self, NO_PLAN, title},
-        diff::Mark,
-        sync::Change,
-    },
-    format::{self, key_line},
+use ringmaster_data::{
+    change_sets::{self, NO_PLAN, title},
+    diff::Mark,
+    sync::Change,
 };
+use ringmaster_ops::format::{self, key_line};
 use ringmaster_shared::{
     api::change_sets::{ChangeSet, ChangeSetState, PlanEntry},
     time::TimeFormat,

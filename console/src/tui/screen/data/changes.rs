@@ -1,7 +1,7 @@
 //! The history of the selected key or folder, in place of the browser, and the reverts that begin there.
 
 use ringmaster_client::history::Keys;
-use ringmaster_ops::data::{
+use ringmaster_data::{
     diff::Mark,
     history::{Change, Changes, Wanted, diff, revert_arguments},
 };

@@ -2,7 +2,8 @@
 //!
 //! The delete is no transaction. If it ends early, the report stays on the screen until the operator closes it.
 
-use ringmaster_ops::{data::delete::Tally, format};
+use ringmaster_data::delete::Tally;
+use ringmaster_ops::format;
 
 use super::{Data, DataLine, browser::parent, quoted};
 use crate::tui::{

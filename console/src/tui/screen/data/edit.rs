@@ -2,7 +2,8 @@
 //!
 //! The write may replace only the version that the operator has seen. It keeps the deadline of that version.
 
-use ringmaster_ops::{data::lifetime::Lifetime, format};
+use ringmaster_data::lifetime::Lifetime;
+use ringmaster_ops::format;
 use ringmaster_shared::json_text::{compact, pretty};
 
 use super::{

@@ -8,7 +8,8 @@ use ringmaster_client::{
     Claim, Outcome,
     admin::{Condition, Content, LockState, is_lock_value},
 };
-use ringmaster_ops::{data::lifetime::Lifetime, format};
+use ringmaster_data::lifetime::Lifetime;
+use ringmaster_ops::format;
 use ringmaster_shared::{
     api::data::SiblingInfo,
     id::NodeId,

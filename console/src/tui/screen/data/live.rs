@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use ringmaster_client::admin::{Condition, Scope};
-use ringmaster_ops::data::watch::batches::{Batch, Liveness};
+use ringmaster_data::watch::batches::{Batch, Liveness};
 use ringmaster_shared::folder::{DELIMITERS, folder_of};
 
 use super::{Data, browser::Browser};

@@ -8,7 +8,8 @@ use ringmaster_client::{
     Outcome,
     admin::{Condition, Content},
 };
-use ringmaster_ops::{data::lifetime::Lifetime, format};
+use ringmaster_data::lifetime::Lifetime;
+use ringmaster_ops::format;
 use ringmaster_shared::{
     api::data::{ReadResponse, ReplicasResponse},
     error::ErrorCode,

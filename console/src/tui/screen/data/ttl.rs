@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_client::admin::Condition;
-use ringmaster_ops::data::lifetime::Lifetime;
+use ringmaster_data::lifetime::Lifetime;
 use ringmaster_shared::api::expiry::TTL_MIN;
 use tui_input::Input;
 

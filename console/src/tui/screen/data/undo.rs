@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use ringmaster_client::admin::Condition;
-use ringmaster_ops::{data::lifetime::Lifetime, format};
+use ringmaster_data::lifetime::Lifetime;
+use ringmaster_ops::format;
 
 use super::{
     Answered, Data, Then, countdown,

@@ -10,7 +10,8 @@ use ringmaster_shared::{
 };
 
 use crate::cluster::Target;
-pub(super) use crate::data::bulk::CANARY_KEY as KEY;
+
+pub(super) use crate::operations::procedure::CANARY_KEY as KEY;
 
 /// How many nodes are asked to delete it.
 const ATTEMPTS: usize = 3;

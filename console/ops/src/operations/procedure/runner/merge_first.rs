@@ -9,7 +9,6 @@ use super::{Runner, Stop};
 use crate::{
     cluster::{change::transition, split::Sides},
     collect::{Collector, Probes},
-    data::siblings,
     doctor::needs::{Need, OperationKind, Request, Unmet},
     format,
     operations::{
@@ -120,7 +119,7 @@ impl Runner {
         })?;
         self.record.waits_for(merge::COUNTING.to_owned());
         let siblings = tokio::select! {
-            count = siblings::Count::take(&self.client) => count,
+            count = (self.count_siblings)(&self.client) => count,
             _ = self.cancel.wait_for(|cancelled| *cancelled) => return Err(Stop::Cancelled),
         };
         self.snapshot_gate(&self.client.clone(), |snapshot| {

@@ -9,10 +9,13 @@ use ringmaster_shared::{
 use serde_json::Value;
 
 use super::*;
-use crate::fixture::{
-    client,
-    fakes::{Fakes, accepted},
-    procedure::{id, status},
+use crate::{
+    fixture::{
+        client,
+        fakes::{Fakes, accepted},
+        procedure::{id, status},
+    },
+    operations::siblings::uncounted,
 };
 
 fn runner(
@@ -21,7 +24,14 @@ fn runner(
 ) -> (Runner, mpsc::Receiver<Progress>, watch::Sender<bool>) {
     let (progress, reports) = mpsc::channel(10_000);
     let (cancel, cancelled) = watch::channel(false);
-    let runner = Runner::new(client, Vec::new(), Job::begin(kind), progress, cancelled);
+    let runner = Runner::new(
+        client,
+        Vec::new(),
+        Job::begin(kind),
+        progress,
+        cancelled,
+        uncounted,
+    );
     (runner, reports, cancel)
 }
 
@@ -223,7 +233,14 @@ async fn all_nodes_are_started_before_any_has_opened_its_store() {
     })
     .await;
     let job = Job::begin(ProcedureKind::CleanRestart);
-    let runner = Runner::new(nodes.client(), Vec::new(), job, progress, cancelled);
+    let runner = Runner::new(
+        nodes.client(),
+        Vec::new(),
+        job,
+        progress,
+        cancelled,
+        uncounted,
+    );
     let end = runner.run().await;
     let cancelled = Err("cancelled by the operator".to_owned());
     assert_eq!(end.outcome, Some(cancelled));
@@ -265,7 +282,14 @@ async fn no_other_request_delays_the_start() {
     })
     .await;
     let job = Job::begin(ProcedureKind::CleanRestart);
-    let runner = Runner::new(nodes.client(), Vec::new(), job, progress, cancelled);
+    let runner = Runner::new(
+        nodes.client(),
+        Vec::new(),
+        job,
+        progress,
+        cancelled,
+        uncounted,
+    );
     assert_eq!(runner.run().await.outcome, Some(Err(CANCELLED.to_owned())));
 }
 

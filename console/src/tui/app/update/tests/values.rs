@@ -1,7 +1,7 @@
 //! Reading, writing and deleting values.
 
 use ringmaster_client::admin::Content;
-use ringmaster_ops::data::lifetime::Lifetime;
+use ringmaster_data::lifetime::Lifetime;
 use ringmaster_shared::version::ValueType;
 
 use super::*;

@@ -1,10 +1,8 @@
 //! The table of a folder's change sets, the latest first.
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
-use ringmaster_ops::{
-    data::change_sets::{counts_text, label},
-    format,
-};
+use ringmaster_data::change_sets::{counts_text, label};
+use ringmaster_ops::format;
 use ringmaster_shared::api::change_sets::{ChangeSet, ChangeSetState};
 
 use super::short;

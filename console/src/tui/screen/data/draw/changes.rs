@@ -2,14 +2,12 @@
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_client::history::{ChangeKind, Keys};
-use ringmaster_ops::{
-    data::{
-        change_sets::title,
-        diff::Mark,
-        history::{self, Change, time_text},
-    },
-    format,
+use ringmaster_data::{
+    change_sets::title,
+    diff::Mark,
+    history::{self, Change, time_text},
 };
+use ringmaster_ops::format;
 
 use super::{change_sets, short};
 use crate::tui::{

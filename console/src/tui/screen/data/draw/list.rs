@@ -8,7 +8,8 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
-use ringmaster_ops::{data::watch::batches::Liveness, format};
+use ringmaster_data::watch::batches::Liveness;
+use ringmaster_ops::format;
 
 use super::{count_text, distinct, short, size_text};
 use crate::tui::{

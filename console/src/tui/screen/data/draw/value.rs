@@ -7,7 +7,8 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{data::lifetime::Lifetime, format};
+use ringmaster_data::lifetime::Lifetime;
+use ringmaster_ops::format;
 use ringmaster_shared::json_text::JsonText;
 
 use super::{answer, code, count_text, list, replicas, short, size_text};

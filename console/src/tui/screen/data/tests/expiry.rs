@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_client::{Outcome, admin::Condition};
-use ringmaster_ops::data::lifetime::Lifetime;
+use ringmaster_data::lifetime::Lifetime;
 use ringmaster_shared::error::ErrorCode;
 
 use super::{COMPACT, Console, WIDE, numbered};

@@ -1,6 +1,6 @@
 //! The sizes of folders, their deletion, the order of the list, and `*` in a search.
 
-use ringmaster_ops::data::delete::Tally;
+use ringmaster_data::delete::Tally;
 
 use super::{COMPACT, Console, WIDE, numbered};
 use crate::tui::{

@@ -1,7 +1,7 @@
 //! Changes by other clients, as watches report them.
 
 use ringmaster_client::admin::{Condition, Scope};
-use ringmaster_ops::data::watch::batches::{Batch, Liveness};
+use ringmaster_data::watch::batches::{Batch, Liveness};
 
 use super::{COMPACT, Console, WIDE, key, numbered};
 use crate::tui::{
