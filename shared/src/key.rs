@@ -22,6 +22,12 @@ pub fn is_hidden(key: &str) -> bool {
     key.starts_with(HIDDEN_PREFIX)
 }
 
+/// Whether it is the register or a record of change sets. A full disk takes their edits as it takes deletes, so that a
+/// change set can end there.
+pub fn is_bookkeeping(key: &str) -> bool {
+    is_hidden(key) && (key.ends_with("/register") || key.contains("/records/"))
+}
+
 /// Partitions of a new cluster. A power of two; cannot change later.
 pub const PARTITION_COUNT_DEFAULT: u16 = 256;
 

@@ -506,7 +506,7 @@ pub static SETTINGS: &[Setting] = &[
         AnyRestart,
         "BYTES",
         Some("67108864"),
-        "Disk space for the history of each prefix. The prefix's change sets have a second budget of the same size. When a budget is used up, the oldest entries are deleted",
+        "Disk space for the history of each prefix. The plans of all change sets share a further budget of this size. When a budget is used up, the oldest entries are deleted",
     )
     .remark("1 MiB to 1 GiB"),
     setting(

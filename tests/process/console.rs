@@ -38,6 +38,7 @@ mod screens;
 mod sees;
 mod silence;
 mod split;
+mod stories;
 pub mod subcommands;
 mod supervisor;
 mod suspend;

@@ -12,6 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from random import Random
 
@@ -130,7 +131,7 @@ def train_without_tls(cluster: Cluster) -> None:
     with phase("a backup, and the operator's questions"):
         load(cluster, 2000, 8, during=("backup", "../backups"))
         cluster.run("history", "--prefix", "config/", "--diff")
-        cluster.run("revert", "--prefix", "config/app/1", "--to", "20s", "--incomplete", "--delete", "--yes", exit_codes=(0, 1))
+        cluster.run("revert", "--prefix", "config/app/1", "--to", f"{datetime.now(UTC) - timedelta(seconds=20):%Y-%m-%dT%H:%M:%SZ}", "--incomplete", "--delete", "--yes", exit_codes=(0, 1))
         for question in ["status", "doctor", "du", "top", "events", "export"]:
             cluster.run(question, exit_codes=(0, 1))
 

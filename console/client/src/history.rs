@@ -237,6 +237,12 @@ impl Step {
         &self.key
     }
 
+    /// See [`crate::admin`].
+    #[doc(hidden)]
+    pub fn content(&self) -> Option<Content> {
+        self.target.clone().map(|to| Content::of(to.value, to.raw))
+    }
+
     /// Whether it deletes its key.
     pub fn deletes(&self) -> bool {
         self.target.is_none()
@@ -262,9 +268,8 @@ impl Client {
         let mut context = step.deleted_at.is_none().then(|| step.context.clone());
         for _ in 0..ATTEMPTS {
             if let Some(context) = context.take() {
-                let value = step.target.clone().map(|to| Content::of(to.value, to.raw));
                 let mutation = Mutation {
-                    value,
+                    value: step.content(),
                     ..Mutation::default()
                 }
                 .with_condition(Some(Condition::Match(context)));

@@ -17,7 +17,7 @@ mod writer;
 
 pub use catalog::{Backup, Catalog};
 pub use choice::Choice;
-pub use entry::{Entry, Value, distinct};
+pub use entry::{Entry, Value, distinct, holds};
 pub use foreign::{Rules, Skipped, content, is_binary};
 pub use history::{History, Listed, is_in_future};
 pub use input::{Copier, Input};

@@ -6,9 +6,10 @@
 
 mod adding;
 mod clock;
+mod comparing;
 mod connecting;
+mod deleting;
 mod deploys;
-mod locks;
 mod observer;
 mod reading;
 mod restoring;
@@ -22,15 +23,18 @@ use ringmaster_client::{
 use ringmaster_shared::api::health::StatusResponse;
 
 pub use clock::{Clock, cluster_time};
+pub use comparing::Unreadable;
 pub use connecting::Connected;
+pub(crate) use deleting::delete_versions;
 pub use deploys::Earlier;
-pub(crate) use locks::is_lock;
 pub use observer::{Meter, Observer};
 pub use reading::{Extent, Found, Page};
 pub use restoring::{Saved, Tally};
 
 /// Requests in flight.
 pub const AT_ONCE: usize = 4;
+/// Bytes of the values of one request.
+pub const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// How long a request is repeated, and after one has timed out, each further one.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PATIENCE_AFTERWARDS: Duration = Duration::from_secs(1);

@@ -5,21 +5,19 @@
 
 use std::{future::ready, time::Duration};
 
-use anyhow::{Context, bail};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use anyhow::bail;
+use futures_util::TryStreamExt;
 use ringmaster_client::{
-    Claim, Client, Error as ClientError, ErrorCode,
+    Claim, Client, ErrorCode,
     admin::{KeyAnswer, LockState, Retry},
 };
 use ringmaster_shared::api::data::{BATCH_MAX, BatchDelete};
 
-use crate::bulk::{AT_ONCE, Cluster, Observer};
+use crate::bulk::{Cluster, Observer, delete_versions};
 
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
 const LOCKS_NAMED: usize = 1000;
-/// The response to one batch is the health check for the next.
-const CHECK_AFTER: Duration = Duration::from_millis(100);
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -120,8 +118,15 @@ pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
             }
         }
         if applies {
-            let (deleted, read) =
-                tokio::join!(delete(client, retry, unlocked, tally), pages.try_next());
+            tally.has_begun |= !unlocked.is_empty();
+            let deleting = async {
+                let (deleted, result) = delete_versions(client, retry, unlocked).await;
+                for key in deleted {
+                    tally.add_key(key);
+                }
+                result
+            };
+            let (deleted, read) = tokio::join!(deleting, pages.try_next());
             next = deleted.and(read.map_err(Into::into))?;
         } else {
             let keys: Vec<String> = unlocked.into_iter().map(|entry| entry.key).collect();
@@ -169,42 +174,4 @@ fn state_of(answer: KeyAnswer) -> anyhow::Result<Option<LockState>> {
         | KeyAnswer::RequestFailed(error)
         | KeyAnswer::NotSent(error) => Err(error.into()),
     }
-}
-
-/// Repeats the deletes that fail for a while, also those with an unknown outcome.
-async fn delete(
-    client: &Client,
-    retry: &Retry,
-    mut left: Vec<BatchDelete>,
-    tally: &mut Tally,
-) -> anyhow::Result<()> {
-    let client = client.checking_after(CHECK_AFTER);
-    let mut backoff = retry.begin();
-    while !left.is_empty() {
-        tally.has_begun = true;
-        let batches: Vec<_> = left
-            .chunks(BATCH_MAX)
-            .map(|part| client.delete_batch(part))
-            .collect();
-        let answers = stream::iter(batches).buffered(AT_ONCE).concat().await;
-        let mut failed = Vec::new();
-        for (entry, answer) in left.into_iter().zip(answers) {
-            match answer {
-                KeyAnswer::Answered(Ok(_)) => tally.add_key(entry.key),
-                KeyAnswer::Answered(Err(error))
-                | KeyAnswer::RequestFailed(error)
-                | KeyAnswer::NotSent(error) => failed.push((entry, error)),
-            }
-        }
-        let is_exhausted = backoff.is_exhausted();
-        let is_final = |(_, error): &&(_, ClientError)| is_exhausted || !error.is_temporary();
-        if let Some((BatchDelete { key, .. }, error)) = failed.iter().find(is_final) {
-            return Err(error.clone()).with_context(|| format!("cannot delete {key:?}"));
-        }
-        if let Some((_, error)) = failed.first() {
-            backoff.pause_after(error.why()).await;
-        }
-        left = failed.into_iter().map(|(entry, _)| entry).collect();
-    }
-    Ok(())
 }

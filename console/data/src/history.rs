@@ -13,7 +13,7 @@ use ringmaster_client::{
 };
 use ringmaster_ops::format;
 use ringmaster_shared::{
-    api::{change_sets::ChangeSet, data::LIST_PAGE_MAX, top::ClientId, versions::ALL_KEYS},
+    api::{change_sets::ChangeSet, top::ClientId, versions::ALL_KEYS},
     id::NodeId,
     time::TimeFormat,
 };
@@ -78,10 +78,9 @@ pub async fn with_change_sets(
     let Keys::Prefix(prefix) = &wanted.keys else {
         return changes(client, wanted).await;
     };
-    let limit = wanted.until.map_or(wanted.limit, |_| LIST_PAGE_MAX);
     let (found, sets) = tokio::join!(
         changes(client, wanted),
-        change_sets::list(client, prefix, None, limit)
+        change_sets::recent(client, prefix, None, usize::MAX)
     );
     let mut found = found?;
     found.change_sets_error = sets.as_ref().err().map(|error| error.why().to_owned());

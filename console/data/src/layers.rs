@@ -4,10 +4,10 @@ use test_base::sources::{self, Source};
 
 /// A module imports only those after it.
 #[rustfmt::skip]
-const LAYERS: [&str; 19] = [
-    "sync", "revert", "history", "delete", "restore", "backup", "redis_import", "search", "siblings", "lock", "watch",
+const LAYERS: [&str; 22] = [
+    "sync", "revert", "live", "history", "delete", "restore", "backup", "redis_import", "search", "siblings", "lock", "watch",
     "lifetime", "value",
-    "change_sets", "bulk",
+    "plan", "change_sets", "bulk", "pipeline",
     "archive", "key_lines", "diff", "exclusions",
 ];
 

@@ -1,8 +1,10 @@
 //! Work on the users' keys. The modules have one order, which `layers.rs` checks:
 //!
 //! 1. formats, which know no cluster: `archive`, `key_lines`, `diff`, `exclusions`;
-//! 2. `bulk`, which reads and writes many keys, and `change_sets`, which writes them together;
-//! 3. one for each task, such as `backup`, `restore`, `sync`, `history`, `revert` and `delete`.
+//! 2. `pipeline`, which compares keys with what is wanted;
+//! 3. its two writers: `bulk`, which reads and writes batches, and `change_sets`, which writes keys together;
+//! 4. `plan`, the file between a comparison and its change set;
+//! 5. one for each task, such as `backup`, `restore`, `sync`, `history`, `revert` and `delete`.
 
 pub mod archive;
 pub mod backup;
@@ -20,7 +22,10 @@ pub mod key_lines;
 #[cfg(test)]
 mod layers;
 pub mod lifetime;
+pub mod live;
 pub mod lock;
+pub mod pipeline;
+pub mod plan;
 pub mod redis_import;
 pub mod restore;
 pub mod revert;

@@ -11,33 +11,25 @@ pub mod undo;
 
 use std::{collections::HashSet, path::Path, pin::pin};
 
-use anyhow::ensure;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use anyhow::{bail, ensure};
+use futures_util::{Stream, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{cluster::release::Unsupported, format::shell_word};
-use ringmaster_shared::{
-    api::{data::BATCH_MAX, health::StatusResponse},
-    id::ClusterId,
-    key::Key,
-};
+use ringmaster_shared::{api::health::StatusResponse, id::ClusterId, key::Key};
 use tokio::task::spawn_blocking;
 
 use self::undo::{Recorder, Undo};
 use crate::{
     archive::{self, Backup, Choice, Entry, Input},
     backup::verify,
-    bulk::{AT_ONCE, Clock, Cluster, Connected, Observer, Saved, Tally},
+    bulk::{AT_ONCE, BATCH_BYTES, Clock, Cluster, Connected, Observer, Refused, Saved, Tally},
+    change_sets::title,
     exclusions::Exclusions,
+    pipeline::{Compared, Verdict, cut},
 };
 
-pub use self::{
-    compare::{Difference, Mismatch, MismatchKind},
-    selection::Selection,
-};
-
-/// Bytes of the entries of one request.
-const BATCH_BYTES: usize = 4 * 1024 * 1024;
+pub use self::{compare::Difference, selection::Selection};
 
 /// What to do with the keys.
 #[derive(Debug, Default)]
@@ -45,6 +37,8 @@ pub struct Plan {
     pub selection: Selection,
     /// Keys that only the cluster has, and that do not count, by their names after the prefix.
     pub spared: Exclusions,
+    /// The input cannot describe a key with a TTL, so such keys of the cluster do not count either.
+    pub spares_expiring: bool,
     pub overwrite: bool,
     /// Also count keys that only the cluster has.
     pub compare_all: bool,
@@ -166,21 +160,52 @@ impl Restore {
     }
 
     /// Changes nothing.
-    pub async fn preview(&self, mut each: impl FnMut(Mismatch)) -> anyhow::Result<Difference> {
-        let mut difference = self.compare(&mut each, None).await?;
+    pub async fn preview(&self, mut each: impl FnMut(&Compared)) -> anyhow::Result<Difference> {
+        let mut observe = |compared: &Compared| {
+            each(compared);
+            Ok(())
+        };
+        let mut difference = self.compare(self.plan.compare_all, &mut observe).await?;
         let writes = difference.missing > 0 || (self.plan.overwrite && difference.differ > 0);
-        if writes && difference.obstacle.is_none() && !self.plan.only_compares {
-            difference.obstacle = self.cluster.lost_write_quorum().await;
+        if writes && difference.obstacle.is_none() {
+            difference.obstacle = self.ensure_writable().await.err().map(|refused| refused.0);
         }
         Ok(difference)
     }
 
-    /// Writes the undo backup into `undo_dir`, which a destructive plan needs.
+    /// For a preview, which sends no write that the disks could refuse.
+    pub(crate) async fn ensure_writable(&self) -> Result<(), Refused> {
+        if self.plan.only_compares {
+            return Ok(());
+        }
+        let obstacle = self.cluster.lost_write_quorum().await;
+        obstacle.map_or(Ok(()), |why| Err(Refused(why)))
+    }
+
+    /// Waits for the change sets that are being applied, and writes the undo backup into `undo_dir`, which a destructive plan needs.
     pub async fn prepare(&self, undo_dir: Option<&Path>) -> anyhow::Result<Prepared> {
+        if let Some(set) = self
+            .cluster
+            .await_change_sets(self.plan.selection.prefix())
+            .await?
+        {
+            let title = title(&set);
+            bail!("{title} has stalled, and would mix with these writes; run `ringmaster doctor`");
+        }
         let Some(dir) = undo_dir else {
             return Ok(Prepared::default());
         };
-        let (undo, difference) = self.record(dir, |_| {}).await?;
+        let (mut recorder, deletes) = (Recorder::new(dir, self.id.clone()), self.deletes());
+        let mut record = |compared: &Compared| match compared.verdict {
+            Verdict::Add => recorder.note_added(&compared.key, &compared.target),
+            Verdict::Replace => recorder.save(compared),
+            Verdict::Delete if deletes => recorder.save(compared),
+            _ => Ok(()),
+        };
+        let counts_new = self.plan.compare_all && deletes;
+        let difference = self.compare(counts_new, &mut record).await?;
+        difference.ensure_allowed()?;
+        let undo = recorder.finish()?;
         Ok(Prepared {
             undo,
             // the writes find the refused and the due keys again
@@ -190,18 +215,6 @@ impl Restore {
                 ..difference.left_alone
             },
         })
-    }
-
-    /// Compares, and writes the undo backup into `dir`.
-    pub(crate) async fn record(
-        &self,
-        dir: &Path,
-        mut each: impl FnMut(Mismatch),
-    ) -> anyhow::Result<(Undo, Difference)> {
-        let mut recorder = Recorder::new(dir, self.id.clone());
-        let difference = self.compare(&mut each, Some(&mut recorder)).await?;
-        difference.ensure_allowed()?;
-        Ok((recorder.finish()?, difference))
     }
 
     pub async fn apply(&self, prepared: &Prepared) -> anyhow::Result<Tally> {
@@ -246,88 +259,40 @@ impl Restore {
         let known: HashSet<u64> = spawn_blocking(|| known.collect::<anyhow::Result<_>>()).await??;
         let undo = Input::Backup(undo.clone().into()).entries()?;
         let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
-        let is_new = |entry: &Entry| !known.contains(&hash(entry));
-        let deletes = batches(undo, &self.plan.selection)
-            .map_ok(|entries| stream::iter(entries.into_iter().filter(is_new)).map(anyhow::Ok))
-            .try_flatten()
-            .map_ok(|entry| async move { self.cluster.delete_saved(&entry.key, saved).await });
-        let mut deletes = pin!(deletes.try_buffered(AT_ONCE * 4));
-        while let Some(is_deleted) = deletes.try_next().await? {
-            if is_deleted {
-                tally.deleted += 1;
-            } else {
-                tally.changed += 1;
-            }
+        let undo = undo.filter(|entry| !entry.as_ref().is_ok_and(|e| known.contains(&hash(e))));
+        let deletes = batches(undo, &self.plan.selection).map_ok(|entries| {
+            let keys = entries.into_iter().map(|entry| entry.key).collect();
+            self.cluster.delete_saved(keys, saved)
+        });
+        let mut deletes = pin!(deletes.try_buffered(AT_ONCE));
+        while let Some(deleted) = deletes.try_next().await? {
+            tally += deleted;
             progress(tally.deleted, None);
         }
         Ok(tally)
     }
 }
 
-/// The selected entries, in groups that fit into one request.
+fn selected(
+    entries: impl Iterator<Item = anyhow::Result<Entry>>,
+    selection: &Selection,
+) -> impl Iterator<Item = anyhow::Result<Entry>> {
+    entries.filter(|entry| {
+        entry
+            .as_ref()
+            .map_or(true, |entry| selection.contains(&entry.key))
+    })
+}
+
+/// The selected entries, in groups that fit into one request. Each value of a key is a write of its own.
 fn batches(
     entries: impl Iterator<Item = anyhow::Result<Entry>>,
     selection: &Selection,
 ) -> impl Stream<Item = anyhow::Result<Vec<Entry>>> {
-    let is_wanted = move |entry: &anyhow::Result<Entry>| match entry {
-        Ok(entry) => selection.contains(&entry.key),
-        Err(_) => true,
-    };
-    let mut entries = entries.filter(is_wanted).peekable();
-    let next = move || {
-        // each value of a key is a write of its own
-        let (mut batch, mut values, mut bytes) = (Vec::new(), 0, 0);
-        while bytes < BATCH_BYTES {
-            let fits = |entry: &anyhow::Result<Entry>| match entry {
-                Ok(entry) => values == 0 || values + entry.values.len() <= BATCH_MAX,
-                Err(_) => true,
-            };
-            match entries.next_if(fits) {
-                Some(Ok(entry)) => {
-                    values += entry.values.len();
-                    bytes += entry.bytes();
-                    batch.push(entry);
-                }
-                Some(Err(error)) => return Some(Err(error)),
-                None => break,
-            }
-        }
-        (!batch.is_empty()).then_some(Ok(batch))
-    };
-    stream::iter(std::iter::from_fn(next))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write;
-
-    use super::*;
-    use crate::archive::Rules;
-
-    /// An import of lines.
-    fn input(lines: &[String]) -> anyhow::Result<Input> {
-        let mut file = tempfile::NamedTempFile::new()?;
-        file.write_all(lines.join("\n").as_bytes())?;
-        let path = file.path().to_str().unwrap_or_default();
-        Ok(Input::read(path, Rules::default())?.0)
-    }
-
-    #[tokio::test]
-    async fn the_values_of_a_batch_fit_into_one_request() {
-        let line = |n: usize| {
-            let values = vec![r#"{"value":1}"#; 1 + n % 3];
-            let values = values.iter().enumerate();
-            let values: Vec<String> = values.map(|(v, _)| format!(r#"{{"value":{v}}}"#)).collect();
-            format!(r#"{{"key":"k{n}","siblings":[{}]}}"#, values.join(","))
-        };
-        let lines: Vec<String> = (0..1000).map(line).collect();
-        let input = input(&lines).expect("valid");
-        let all = Selection::default();
-        let batches = batches(input.entries().expect("readable"), &all);
-        let batches: Vec<Vec<Entry>> = batches.try_collect().await.expect("readable");
-        let values = |batch: &Vec<Entry>| batch.iter().map(|entry| entry.values.len()).sum();
-        let values: Vec<usize> = batches.iter().map(values).collect();
-        assert!(values.iter().all(|count| *count <= BATCH_MAX), "{values:?}");
-        assert_eq!(values.iter().sum::<usize>(), 1999);
-    }
+    let size = |entry: &Entry| (entry.values.len(), entry.bytes());
+    cut(
+        stream::iter(selected(entries, selection)),
+        BATCH_BYTES,
+        size,
+    )
 }

@@ -1,12 +1,15 @@
 //! Undoes a change set, or puts keys back as their history shows them. The revert of a prefix is a change set itself.
 //!
-//! `choice` decides what the operator means, from the facts that `selection` reads.
+//! `choice` decides which change set a name means, from the facts that `selection` reads. `order` decides whether it
+//! may be undone, and `folding` is the source of its keys.
 
 pub mod change_set;
 pub mod choice;
+mod folding;
+pub mod order;
 pub mod period;
-pub mod plan;
 pub mod selection;
+pub mod times;
 pub mod to_time;
 
 use std::collections::BTreeMap;
@@ -26,6 +29,10 @@ pub struct Count {
 }
 
 impl Count {
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     fn add(&mut self, key: &str) {
         self.count += 1;
         if self.keys.len() < NAMED_MAX {
@@ -43,6 +50,9 @@ pub struct Preview {
     pub created: Count,
     pub equal: u64,
     pub skipped: BTreeMap<Skip, Count>,
+    /// Of the keys to restore or delete, those that a client has edited.
+    #[serde(skip_serializing_if = "Count::is_empty")]
+    pub overwritten: Count,
     /// `None` for a change set, whose revert needs no history.
     #[serde(flatten)]
     pub coverage: Option<Coverage>,
@@ -68,7 +78,7 @@ pub struct Applied {
 }
 
 impl Applied {
-    fn add_result(&mut self, revert: ChangeSet) {
+    pub fn add_result(&mut self, revert: ChangeSet) {
         let counts = revert.counts;
         (self.restored, self.deleted) = (counts.added + counts.replaced, counts.deleted);
         self.changed.count += counts.skipped;

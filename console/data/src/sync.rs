@@ -1,7 +1,7 @@
 //! Makes the keys with a prefix equal to a source: the files of a directory, or the keys with another prefix.
 //!
 //! - The whole source is read and checked before the first write.
-//! - The changes are one change set, and each is in the undo backup first.
+//! - The changes are one change set.
 //! - An excluded key is neither compared, written nor deleted. A key is deleted only if its file is known to be absent.
 
 #![expect(
@@ -15,35 +15,28 @@ mod files;
 mod placeholders;
 mod source;
 
-use std::{
-    collections::BTreeSet,
-    fs::File,
-    io::{BufReader, BufWriter, Seek},
-    path::Path,
-};
+use std::{collections::BTreeSet, fs::File};
 
-use anyhow::{Context, bail};
-use futures_util::{TryStreamExt, stream};
+use anyhow::bail;
 use ringmaster_shared::{
-    api::change_sets::{BeginRequest, ChangeSet, PlannedWrite},
+    api::change_sets::{BeginRequest, ChangeSet},
     folder::DELIMITERS,
 };
 use serde::Serialize;
 
 use crate::{
-    archive::Backup,
-    bulk::{Cluster, Connected, Observer, Refused},
-    change_sets::{self, Draft},
+    bulk::{Connected, Observer, Refused},
+    change_sets::Draft,
     exclusions::Exclusions,
-    restore::{Difference, Mismatch, MismatchKind, Plan, Restore, Selection},
+    pipeline::{Compared, Verdict},
+    plan::{self, Deployed, Head, Line},
+    restore::{Difference, Plan, Restore, Selection},
 };
 
 pub use self::{
     change::{Action, Change},
     source::Source,
 };
-
-const NO_ROOM: &str = "cannot write the plan to a temporary file; set TMPDIR to another directory";
 
 /// A prefix that ends with a delimiter, so that `prod` does not select `production/db`.
 #[derive(Debug, Clone)]
@@ -59,20 +52,15 @@ impl Folder {
         ))
     }
 
-    /// Begins the change set of a sync. That comes first, so that a sync which is refused has a record too, and its revert
-    /// undoes no earlier one.
-    pub async fn begin(
-        &self,
-        cluster: &Cluster,
-        name: Option<String>,
-        observer: Observer,
-    ) -> anyhow::Result<Draft> {
-        let request = BeginRequest {
+    /// The change set of a sync begins before its source is read. So a sync that is refused has a record too, and the
+    /// revert of its name knows that there is nothing to undo.
+    pub fn request(&self, name: Option<String>, no_undo: bool) -> BeginRequest {
+        BeginRequest {
             prefix: self.0.clone(),
             name,
+            no_undo,
             ..BeginRequest::default()
-        };
-        Draft::begin(cluster, &request, observer).await
+        }
     }
 }
 
@@ -110,6 +98,9 @@ pub struct Summary {
     /// How many of the keys to delete have a TTL, and the first of them.
     #[serde(skip)]
     pub expiring: Option<(u64, String)>,
+    /// Keys with a TTL that stay, because files cannot describe them.
+    #[serde(skip)]
+    pub spared: u64,
 }
 
 /// What a comparison finds beyond its numbers, for the fields of a [`Summary`].
@@ -121,9 +112,44 @@ struct Noted {
     expiring: Option<(u64, String)>,
 }
 
+impl Noted {
+    /// Whether the sync writes this key.
+    fn is_change(&mut self, compared: &Compared, deletes: bool) -> bool {
+        let key = || compared.key.clone();
+        match compared.verdict {
+            Verdict::Delete if !deletes => return false,
+            Verdict::Delete
+                if compared
+                    .found
+                    .iter()
+                    .any(|value| value.expires_at.is_some()) =>
+            {
+                self.expiring.get_or_insert_with(|| (0, key())).0 += 1;
+            }
+            Verdict::Locked => _ = self.blocked.insert(key()),
+            _ if compared.target.len() > 1 => _ = self.with_siblings.get_or_insert_with(key),
+            _ => {}
+        }
+        compared.verdict.writes()
+    }
+}
+
 impl Summary {
     pub fn has_changes(&self) -> bool {
         self.added + self.replaced + self.deleted > 0
+    }
+
+    /// With the numbers of its change set in place of those of its plan.
+    #[must_use]
+    pub fn after(self, set: &ChangeSet) -> Self {
+        Self {
+            added: set.counts.added,
+            replaced: set.counts.replaced,
+            deleted: set.counts.deleted,
+            changed: set.counts.skipped,
+            changed_keys: set.counts.skipped_keys.clone(),
+            ..self
+        }
     }
 
     /// Whether nothing has prevented a change.
@@ -140,38 +166,10 @@ impl Summary {
 /// A sync whose source is read.
 pub struct Syncer {
     restore: Restore,
+    cluster_id: String,
     source_locks: BTreeSet<String>,
     /// Why the token cannot begin a change set of the prefix.
     denial: Option<String>,
-}
-
-/// A sync whose undo backup is complete, and that has changed nothing yet.
-pub struct Prepared {
-    /// `None` if the sync changes nothing.
-    pub undo: Option<Backup>,
-    pub plan: Summary,
-    /// A [`PlannedWrite`] for each change.
-    writes: File,
-}
-
-impl Prepared {
-    pub async fn apply(mut self, draft: Draft) -> anyhow::Result<(Summary, ChangeSet)> {
-        self.writes.rewind().context(NO_ROOM)?;
-        let writes = serde_json::Deserializer::from_reader(BufReader::new(self.writes));
-        draft
-            .upload(stream::iter(writes.into_iter::<PlannedWrite>()).err_into())
-            .await?;
-        let set = draft.commit().await?;
-        let done = Summary {
-            added: set.counts.added,
-            replaced: set.counts.replaced,
-            deleted: set.counts.deleted,
-            changed: set.counts.skipped,
-            changed_keys: set.counts.skipped_keys.clone(),
-            ..self.plan
-        };
-        Ok((done, set))
-    }
 }
 
 impl Syncer {
@@ -181,6 +179,7 @@ impl Syncer {
         mut wanted: Wanted,
         observer: Observer,
     ) -> anyhow::Result<Self> {
+        let spares_expiring = matches!(source, Source::Files { .. });
         let (input, source_locks) = source.read(&destination, &mut wanted, observer).await?;
         let mut denial = None;
         if !wanted.only_compares {
@@ -192,6 +191,7 @@ impl Syncer {
         let plan = Plan {
             selection: Selection::Prefix(wanted.folder.0),
             spared: wanted.exclusions,
+            spares_expiring,
             overwrite: true,
             compare_all: true,
             delete: wanted.delete,
@@ -199,6 +199,7 @@ impl Syncer {
             only_compares: wanted.only_compares,
         };
         Ok(Self {
+            cluster_id: destination.id.to_string(),
             restore: Restore::new(destination, input, plan, observer).await?,
             source_locks,
             denial,
@@ -206,78 +207,61 @@ impl Syncer {
     }
 
     /// Changes nothing. Fails where the run would be refused, after `each` has got all changes.
-    pub async fn plan(&self, mut each: impl FnMut(Change)) -> anyhow::Result<Summary> {
-        let mut noted = Noted::default();
-        let observe = self.observing(&mut noted, |change, _| each(change));
-        let difference = self.restore.preview(observe).await?;
-        difference.ensure_allowed()?;
-        self.summary(difference, noted)
-    }
-
-    /// Compares, and writes the undo backup into `undo_dir`.
-    pub async fn prepare(
+    ///
+    /// With a `file`, it saves the plan there. `deployed` is from before this call.
+    pub async fn preview(
         &self,
-        undo_dir: &Path,
-        mut each: impl FnMut(Change),
-    ) -> anyhow::Result<Prepared> {
-        let mut writes = BufWriter::new(tempfile::tempfile().context(NO_ROOM)?);
-        let (mut noted, mut written) = (Noted::default(), Ok(()));
-        let observe = self.observing(&mut noted, |change, mismatch| {
-            let write = PlannedWrite {
-                key: mismatch.key.to_owned(),
-                context: mismatch.context.to_owned(),
-                new: mismatch.wanted.first().map(change_sets::planned),
-            };
-            if written.is_ok() {
-                written = serde_json::to_writer(&mut writes, &write);
-            }
-            each(change);
-        });
-        let (undo, difference) = self.restore.record(undo_dir, observe).await?;
-        written.context(NO_ROOM)?;
-        Ok(Prepared {
-            undo: undo.backup,
-            plan: self.summary(difference, noted)?,
-            writes: writes.into_inner().context(NO_ROOM)?,
-        })
-    }
-
-    /// Turns the mismatches of a comparison into changes, and notes the special ones.
-    fn observing(
-        &self,
-        noted: &mut Noted,
-        mut each: impl FnMut(Change, Mismatch),
-    ) -> impl FnMut(Mismatch) {
-        use MismatchKind::{Differs, Locked, Missing, New};
-        let deletes = self.restore.deletes();
-        move |mismatch| match mismatch.kind {
-            Missing | Differs => {
-                if mismatch.wanted.len() > 1 {
-                    noted
-                        .with_siblings
-                        .get_or_insert_with(|| mismatch.key.to_owned());
-                }
-                each(
-                    Change::between(mismatch.key, mismatch.found, mismatch.wanted),
-                    mismatch,
-                );
-            }
-            New if deletes => {
-                if mismatch
-                    .found
-                    .iter()
-                    .any(|value| value.expires_at.is_some())
-                {
-                    noted
-                        .expiring
-                        .get_or_insert_with(|| (0, mismatch.key.to_owned()))
-                        .0 += 1;
-                }
-                each(Change::between(mismatch.key, mismatch.found, &[]), mismatch);
-            }
-            New => {}
-            Locked => _ = noted.blocked.insert(mismatch.key.to_owned()),
+        file: Option<(&File, Deployed)>,
+        each: impl FnMut(Change),
+    ) -> anyhow::Result<Summary> {
+        let summary = self
+            .compare(true, file.map(|(file, at)| (file, Some(at))), each)
+            .await?;
+        if summary.added + summary.replaced > 0 {
+            self.restore.ensure_writable().await?;
         }
+        Ok(summary)
+    }
+
+    /// Writes the plan for a change set that has begun.
+    pub async fn prepare(&self, file: &File, each: impl FnMut(Change)) -> anyhow::Result<Summary> {
+        self.compare(self.restore.deletes(), Some((file, None)), each)
+            .await
+    }
+
+    async fn compare(
+        &self,
+        counts_new: bool,
+        file: Option<(&File, Option<Deployed>)>,
+        mut each: impl FnMut(Change),
+    ) -> anyhow::Result<Summary> {
+        let writer = file.map(|(file, deployed)| {
+            let head = Head {
+                cluster_id: self.cluster_id.clone(),
+                prefix: Some(self.restore.plan.selection.prefix().to_owned()),
+                deployed,
+                ..Head::default()
+            };
+            plan::Writer::new(file, head)
+        });
+        let (mut writer, mut noted) = (writer.transpose()?, Noted::default());
+        let mut observe = |compared: &Compared| {
+            if !noted.is_change(compared, self.restore.deletes()) {
+                return Ok(());
+            }
+            each(Change::between(
+                &compared.key,
+                &compared.found,
+                &compared.target,
+            ));
+            writer
+                .as_mut()
+                .map_or(Ok(()), |writer| writer.add(&Line::of(compared)))
+        };
+        let difference = self.restore.compare(counts_new, &mut observe).await?;
+        difference.ensure_allowed()?;
+        writer.map_or(Ok(()), |writer| writer.finish(plan::Summary::default()))?;
+        self.summary(difference, noted)
     }
 
     fn summary(&self, difference: Difference, noted: Noted) -> anyhow::Result<Summary> {
@@ -315,6 +299,11 @@ impl Syncer {
             blocked,
             refused: left_alone.refused,
             expiring,
+            spared: if self.restore.deletes() {
+                difference.expiring
+            } else {
+                0
+            },
         })
     }
 }

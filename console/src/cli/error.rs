@@ -3,7 +3,7 @@
 use std::{fmt::Display, io, process::ExitCode};
 
 use ringmaster_client::{Error as ClientError, Outcome};
-use ringmaster_data::bulk;
+use ringmaster_data::{bulk, plan::Outdated};
 use ringmaster_ops::{cluster::release::Unsupported, operations::procedure::Refusal, setup};
 
 use crate::{
@@ -25,6 +25,8 @@ pub enum CliError {
     Stopped(Exit, String),
     /// A refusal, with the commands among which the operator can choose.
     Choose(String, Vec<String>),
+    /// A command line that a retry would read differently, with the commands that it may mean.
+    Ambiguous(String, Vec<String>),
     Other(anyhow::Error),
 }
 
@@ -49,7 +51,7 @@ impl CliError {
 
     /// The error of a command that changes many keys.
     pub fn of_bulk(error: anyhow::Error) -> Self {
-        if error.is::<bulk::Refused>() || error.is::<Unsupported>() {
+        if error.is::<bulk::Refused>() || error.is::<Outdated>() || error.is::<Unsupported>() {
             Self::refused(format!("{error:#}"))
         } else {
             Self::Other(error)
@@ -103,12 +105,9 @@ impl CliError {
                 exit
             }
             Self::Choose(why, commands) => {
-                report!("refused: {why}");
-                for command in commands {
-                    output::to_stderr(format_args!("  {command}"));
-                }
-                exit::REFUSED
+                offer(&format!("refused: {why}"), &commands, exit::REFUSED)
             }
+            Self::Ambiguous(why, commands) => offer(&why, &commands, exit::USAGE),
             Self::Other(error) => {
                 report!("{error:#}");
                 match error.downcast_ref::<ClientError>() {
@@ -118,6 +117,14 @@ impl CliError {
             }
         }
     }
+}
+
+fn offer(why: &str, commands: &[String], exit: Exit) -> Exit {
+    report!("{why}");
+    for command in commands {
+        output::to_stderr(format_args!("  {command}"));
+    }
+    exit
 }
 
 /// The exit code is that of a refusal or of an unreachable cluster only if the request had no effect.

@@ -190,7 +190,7 @@ fn is_procedure(verb: &BatchVerb) -> bool {
         | V::Revert(_)
         | V::Import(_) => true,
         V::Del(args) => args.prefix.is_some(),
-        V::Sync(args) => args.yes,
+        V::Sync(args) => args.writes(),
         _ => false,
     }
 }
@@ -234,7 +234,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
             .refuses_split()
             .ends_at_a_signal(false),
         V::Sync(args) if args.check => reads(sync::run(client, common, args)).interruptible(),
-        V::Sync(args) => changes_if(args.yes, sync::run(client, common, args))
+        V::Sync(args) => changes_if(args.writes(), sync::run(client, common, args))
             .or_plans()
             .ends_at_a_signal(false),
         V::Watch(args) => reads(watch::run(client, args)).reads_keys().refuses_split(),

@@ -185,6 +185,10 @@ impl Subcommand {
         }
     }
 
+    pub fn is_revert(&self) -> bool {
+        self.plan_flag.is_some() && self.arguments.first().is_some_and(|verb| verb == "revert")
+    }
+
     pub fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
         Self {
             arguments: arguments.into_iter().map(str::to_owned).collect(),

@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use jiff::{Timestamp, tz::TimeZone};
 use request::Requests;
 use ringmaster_client::Client;
-use ringmaster_data::{revert::plan, siblings};
+use ringmaster_data::{plan, siblings};
 use ringmaster_ops::{
     cluster::{Report, Target},
     collect::{

@@ -263,7 +263,7 @@ pub fn change_sets(
     let config = &node.config;
     let settings = ChangeSetSettings {
         max_age: config.history.max_age,
-        bytes_per_prefix: config.history.bytes_max,
+        plan_bytes: config.history.bytes_max,
         takeover_after: ChangeSetSettings::TAKEOVER_AFTER,
     };
     let ledger = Ledger::new(coordinator.clone(), cluster, config.limits.request_timeout);

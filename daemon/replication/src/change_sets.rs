@@ -62,7 +62,7 @@ pub struct ChangeSetSettings {
     /// `history.max_age`.
     pub max_age: Duration,
     /// `history.bytes`.
-    pub bytes_per_prefix: u64,
+    pub plan_bytes: u64,
     /// A replica of the register waits this long for progress, and then applies a change set itself.
     pub takeover_after: Duration,
 }

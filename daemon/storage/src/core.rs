@@ -473,7 +473,8 @@ impl Core {
         let size = self.size.get();
         StoreStats {
             keys: self.visible_keys_in().fold(0, u64::wrapping_add),
-            expiring_keys: self.expiring_in.iter().map(get).fold(0, u64::wrapping_add),
+            expiring_keys: (self.expiring_in.iter().map(get).fold(0, u64::wrapping_add))
+                .saturating_sub(self.expiring_hidden_keys()),
             open_proposals: self.proposals.count() as u64,
             tombstones: get(&self.tombstones),
             tombstones_forgotten: get(&self.forgotten),

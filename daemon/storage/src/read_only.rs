@@ -4,6 +4,7 @@
 //! - Proposals, and the record of the open one: a delete or an expiry must first finish the election that was running
 //!   when the disk filled up. The replica decides which proposals reach the store.
 //! - Renewals from coordinators, which a read may have to write back.
+//! - The register and the records of change sets, whatever this module says, so that a change set can be aborted.
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{

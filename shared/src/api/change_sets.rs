@@ -1,4 +1,6 @@
-//! `/api/v1/change-sets`: changes of many keys of a prefix that take effect together, or not at all.
+//! `/api/v1/change-sets`: changes of many keys of a prefix that readers get together.
+
+pub mod timeline;
 
 use std::collections::BTreeSet;
 
@@ -43,9 +45,10 @@ pub enum ChangeSetState {
     /// The nodes are writing its keys.
     Applying,
     Applied,
-    /// Another change set has undone it.
+    /// A revert has undone it, and no later one has brought it back.
     Reverted,
-    /// An operator has aborted it, or its plan was lost. It may have changed some keys.
+    /// It has skipped keys that clients changed first, an operator has aborted it, or its plan was lost. It may have
+    /// changed some keys.
     Incomplete,
 }
 
@@ -78,9 +81,48 @@ pub struct ChangeSet {
     pub reverts: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_by: Option<String>,
+    /// The ID of the change set after which it undoes all others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returns_to: Option<String>,
+    /// In a listing: it has made the current state of its prefix, apart from clients' writes and longer prefixes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_live: bool,
+    /// It has a shorter prefix, which the token may not read. Its name, prefix, client and counts are left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_hidden: bool,
+}
+
+/// Whether change sets of these prefixes can change the same key.
+pub fn overlap(one: &str, other: &str) -> bool {
+    one.starts_with(other) || other.starts_with(one)
 }
 
 impl ChangeSet {
+    /// For a token that may not read its prefix.
+    #[must_use]
+    pub fn hidden(self) -> Self {
+        let counts = KeyCounts {
+            replaced: u64::from(self.keys > 0 && self.is_whole()),
+            ..KeyCounts::default()
+        };
+        Self {
+            name: None,
+            prefix: String::new(),
+            client: ClientId::default(),
+            keys: self.keys.min(1),
+            parts: 0,
+            has_plan: false,
+            counts,
+            is_hidden: true,
+            ..self
+        }
+    }
+
+    /// Whether it has ended, and has written all keys of its plan.
+    pub fn is_whole(&self) -> bool {
+        self.ended_at.is_some() && self.counts.written() >= self.keys
+    }
+
     /// Whether it may have changed keys, and no revert has undone that.
     pub fn is_in_effect(&self) -> bool {
         match self.state {
@@ -91,7 +133,7 @@ impl ChangeSet {
     }
 }
 
-/// Of `sets`, which have the latest first, those in effect that follow the one with this ID.
+/// For the console of 0.10.0. Of `sets`, which have the latest first, those in effect that follow the one with this ID.
 /// A revert does not count if its target follows it too.
 pub fn later(mut sets: Vec<ChangeSet>, id: &str) -> Vec<ChangeSet> {
     sets.truncate(sets.iter().take_while(|set| set.id != id).count());
@@ -162,6 +204,12 @@ pub struct BeginRequest {
     /// The ID of the change set that it undoes, which must have the same prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverts: Option<String>,
+    /// Instead: the ID of the change set after which it undoes all others, which must have the same prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returns_to: Option<String>,
+    /// Delete its plan when it ends, so that the cluster keeps no replaced value. It cannot be undone then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_undo: bool,
 }
 
 /// The parameters of `GET /api/v1/change-sets`.
@@ -187,6 +235,16 @@ pub struct ChangeSetsResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub hidden_until: Option<Timestamp>,
+    /// Those change sets, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hidden: Vec<HiddenChangeSet>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HiddenChangeSet {
+    /// So many of the other change sets are later.
+    pub later: usize,
+    pub change_set: ChangeSet,
 }
 
 /// `POST /api/v1/change-sets/{id}/parts/{part}`.
@@ -201,7 +259,8 @@ pub struct UploadRequest {
 #[serde(deny_unknown_fields)]
 pub struct PlannedWrite {
     pub key: String,
-    /// Of the read that the client has compared. A key that has changed since then is skipped.
+    /// Of the read that the client has compared. A key that has changed since then is skipped, which leaves the change
+    /// set incomplete.
     pub context: String,
     /// Absent to delete the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -21,8 +21,25 @@ pub struct Feature {
 }
 
 impl Feature {
+    pub const RETURN_TO_CHANGE_SET: Self = Self {
+        input: "post /api/v1/change-sets .returns_to",
+        ability: "undo several change sets at once",
+    };
+    pub const CHANGE_SET_WITHOUT_UNDO: Self = Self {
+        input: "post /api/v1/change-sets .no_undo",
+        ability: "delete the plan of a change set at its end",
+    };
+    pub const LAST_WRITES: Self = Self {
+        input: "get /api/v1/versions ?stored",
+        ability: "list the last writes of a prefix without history",
+    };
+
     /// Each feature is a constant of this type, and is listed here.
-    pub const ALL: &[Self] = &[];
+    pub const ALL: &[Self] = &[
+        Self::RETURN_TO_CHANGE_SET,
+        Self::CHANGE_SET_WITHOUT_UNDO,
+        Self::LAST_WRITES,
+    ];
 
     /// Whether the node with this document has the feature. `None` if that is not an `OpenAPI` document.
     pub fn is_in(self, document: &Value) -> Option<bool> {

@@ -62,6 +62,8 @@ pub struct VersionsQuery {
     pub after: Option<String>,
     /// The keys that changed last, in place of a page in byte order.
     pub latest: bool,
+    /// Of a prefix: the keys that have a value, in place of those that the history has. So it needs no history.
+    pub stored: bool,
     /// Keys in the page.
     pub limit: Option<usize>,
     /// Versions of each key.

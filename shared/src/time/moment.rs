@@ -114,6 +114,11 @@ impl Moment {
         &self.text
     }
 
+    /// Whether it means a later time whenever it is read.
+    pub fn is_age(&self) -> bool {
+        matches!(self.form, Form::Age(_))
+    }
+
     pub fn has_date(&self) -> bool {
         matches!(
             self.form,

@@ -24,24 +24,6 @@ impl Source {
             .flat_map(first_segments)
             .collect()
     }
-
-    /// The module directly below `folder` to which it belongs.
-    pub fn module_in(&self, folder: &str) -> Option<&str> {
-        let below = self.path.strip_prefix(folder).ok()?.iter().next()?;
-        Path::new(below).file_stem()?.to_str()
-    }
-
-    /// The names directly below its top-level module `folder` that it uses.
-    pub fn imports_in(&self, folder: &str) -> Vec<&str> {
-        let roots = [
-            format!("{folder}::"),
-            "super::".repeat(self.path.iter().count() - 1),
-        ];
-        let paths = roots
-            .iter()
-            .flat_map(|root| self.text.split(root.as_str()).skip(1));
-        paths.flat_map(first_segments).collect()
-    }
 }
 
 /// The files of the crate in `manifest_dir`, without `lib.rs` and `layers.rs`.

@@ -1,13 +1,15 @@
 //! Measures deploys and their reverts with the console beside each daemon: a small sync until a live map has it, and
-//! a sync and a revert of many keys.
+//! a sync and a revert of many keys, the return across many deploys, and many syncs at once.
 
 use std::{
+    cell::Cell,
     fs,
     path::{Path, PathBuf},
     time::Instant,
 };
 
 use anyhow::ensure;
+use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use ringmaster_client::Client;
 use test_support::cluster::Cluster;
 
@@ -19,6 +21,9 @@ use crate::{
 const SMALL_KEYS: usize = 400;
 const SMALL_TURNS: usize = 31;
 const LARGE_TURNS: usize = 3;
+const RETURNED: usize = 20;
+const PREFIXES: usize = 500;
+const AT_ONCE: usize = 200;
 
 struct Site {
     cluster: Cluster,
@@ -53,9 +58,8 @@ pub async fn run(keys: usize, programs: &[&Path], dir: &Path) -> anyhow::Result<
     for version in 1..=LARGE_TURNS {
         for (at, site) in sites.iter().enumerate() {
             syncs[at].push(site.sync("large/", keys, version).await?);
-            let revert = site
-                .console(&["revert", "--prefix=large/", "--yes"])
-                .await?;
+            let name = format!("--change-set=large/{version}");
+            let revert = site.console(&["revert", &name, "--yes"]).await?;
             ensure!(
                 revert.answer["applied"]["restored"] == keys,
                 "{}",
@@ -74,10 +78,71 @@ pub async fn run(keys: usize, programs: &[&Path], dir: &Path) -> anyhow::Result<
             println!("  {what} of {keys} keys: {seconds:.2} s, and {memory:.0} MiB in the console");
         }
     }
-    Ok(())
+    // the release to compare with may lack these
+    sites[0].print_returns().await?;
+    sites[0].print_syncs_at_once().await
 }
 
 impl Site {
+    async fn print_returns(&self) -> anyhow::Result<()> {
+        for keys in [SMALL_KEYS, 10 * SMALL_KEYS] {
+            let (mut ones, mut alls) = (Vec::new(), Vec::new());
+            for turn in 0..LARGE_TURNS {
+                let prefix = format!("return-{keys}-{turn}/");
+                for version in 0..=RETURNED + 1 {
+                    self.sync(&prefix, keys, version).await?;
+                }
+                let one = format!("--change-set={prefix}{}", RETURNED + 1);
+                ones.push(self.console(&["revert", &one, "--yes"]).await?);
+                let all = format!("--after={prefix}0");
+                alls.push(self.console(&["revert", &all, "--yes"]).await?);
+                ensure!(
+                    alls[turn].answer["applied"]["restored"] == keys,
+                    "{}",
+                    alls[turn].answer
+                );
+            }
+            let [one, all] = [&ones, &alls].map(|runs| median(runs.iter().map(|run| run.seconds)));
+            let memory = median(alls.iter().map(|run| run.resident_mb));
+            println!(
+                "revert of {keys} keys: {one:.3} s; across {RETURNED} deploys: {all:.3} s, and {memory:.0} MiB"
+            );
+        }
+        Ok(())
+    }
+
+    async fn print_syncs_at_once(&self) -> anyhow::Result<()> {
+        let sync = async |(n, version)| self.sync(&format!("fleet/service-{n}/"), 2, version).await;
+        let all = stream::iter(0..PREFIXES)
+            .map(|n| sync((n, 0)))
+            .buffer_unordered(8);
+        all.try_for_each(|_| async { Ok(()) }).await?;
+        // two pages
+        self.sync("fleet/read/", 6000, 0).await?;
+        let (client, began) = (
+            Client::new(&target_of(&self.cluster).addresses)?,
+            Instant::now(),
+        );
+        let syncs = try_join_all((0..AT_ONCE).map(|n| sync((n, 1))));
+        let listings = Cell::new(0);
+        let reader = async {
+            loop {
+                let items: Vec<_> = client.items::<String>("fleet/read/").try_collect().await?;
+                ensure!(items.len() == 6000, "{} items", items.len());
+                listings.set(listings.get() + 1);
+            }
+        };
+        tokio::select! {
+            synced = syncs => drop(synced?),
+            failed = reader => return failed,
+        }
+        let (seconds, listings) = (began.elapsed().as_secs_f64(), listings.get());
+        println!(
+            "{AT_ONCE} syncs at once among {PREFIXES} prefixes, beside {listings} listings: {seconds:.1} s, none failed"
+        );
+        Ok(())
+    }
+
     async fn console(&self, arguments: &[&str]) -> anyhow::Result<Run> {
         ringmaster_run(&self.console, &target_of(&self.cluster), arguments).await
     }
@@ -92,14 +157,13 @@ impl Site {
                 format!("{:x<100}", format!("{version} ")),
             )?;
         }
-        let (source, undo) = (source.display(), self.dir.display());
-        let line = [
+        Ok([
+            "sync".to_owned(),
+            "--yes".to_owned(),
             format!("--prefix={prefix}"),
-            format!("--from-dir={source}"),
-            format!("--undo-dir={undo}"),
-        ];
-        let [prefix, source, undo] = line;
-        Ok(["sync".to_owned(), "--yes".to_owned(), prefix, source, undo])
+            format!("--from-dir={}", source.display()),
+            format!("--change-set={prefix}{version}"),
+        ])
     }
 
     async fn sync(&self, prefix: &str, keys: usize, version: usize) -> anyhow::Result<Run> {

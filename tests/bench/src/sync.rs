@@ -22,7 +22,10 @@ pub async fn run(keys: u64, value_bytes: usize, ringd: &Path, dir: &Path) -> any
     let (console, file) = (ringd.with_file_name("ringmaster"), dir.join("keys.jsonl"));
     let undo = dir.display().to_string();
     let change = async |size: &Size, arguments: &[&str], outcome: &str| {
-        let arguments = [arguments, &["--yes", "--undo-dir", &undo]].concat();
+        let mut arguments = [arguments, &["--yes"]].concat();
+        if arguments[0] != "sync" {
+            arguments.extend(["--undo-dir", &undo]);
+        }
         let run = ringmaster_run(&console, &size.cluster.target(), &arguments).await?;
         ensure!(run.answer[outcome] == size.keys, "{}", run.answer);
         Ok(run)

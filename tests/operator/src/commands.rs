@@ -140,7 +140,10 @@ impl Operator {
             Subcommand::Backup => "backup backups".to_owned(),
             Subcommand::Restore if !site.root.join("backups").exists() => return None,
             Subcommand::Restore => format!("restore backups --prefix {KEY}"),
-            Subcommand::Revert => format!("revert {KEY} --to=2s --delete --incomplete"),
+            Subcommand::Revert => {
+                let time = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(2);
+                format!("revert {KEY} --to={time:.0} --delete --incomplete")
+            }
             Subcommand::Sync => {
                 let dir = site.root.join("files");
                 std::fs::create_dir_all(&dir).expect("created");

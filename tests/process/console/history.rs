@@ -584,5 +584,9 @@ async fn the_plan_of_an_interrupted_revert_outlasts_the_dashboard() {
     cluster.agree().await;
     succeeds(&all, &["revert", "--apply", plan]).await;
     assert_eq!(export(&all).await.len(), 2);
-    assert!(!Path::new(plan).exists());
+    // a retry needs the keys, but not their values
+    let left = fs::read_to_string(plan).expect("read");
+    assert!(left.contains("{\"done\"") && !left.contains("{\"step\""));
+    succeeds(&all, &["revert", "--apply", plan]).await;
+    fs::remove_file(plan).expect("removed");
 }

@@ -76,7 +76,9 @@ async fn a_printed_command_keeps_a_cluster_read_only() {
     let config = r#"ringmaster put k 1; ringmaster put k 2
         printf '[clusters.prod]\nendpoints = ["%s"]\nread_only = true\n' "$RINGMASTER_ENDPOINTS" > c.toml"#;
     let undo = |flags| {
-        format!(r#"eval "$(ringmaster {flags} history k 2>&1 | grep '^ *ringmaster revert')""#)
+        format!(
+            r#"eval "$(ringmaster {flags} history k 2>&1 | grep '^ *ringmaster revert') --yes""#
+        )
     };
     let lines = [
         (config, 0, ""),

@@ -3,6 +3,7 @@
 mod backups;
 mod change_sets;
 mod checkouts;
+mod edits;
 mod exclusions;
 mod gate;
 mod interruptions;
@@ -74,7 +75,7 @@ impl Site {
 
     /// Runs the command that a sync has printed, through the nodes themselves.
     async fn undo(&self, sync: &Ended) {
-        let (_, line) = sync.err.split_once("to go back: ").expect("a command");
+        let (_, line) = sync.err.split_once("to undo it: ").expect("a command");
         let (line, _) = line.split_once(" --endpoint").expect("its endpoints");
         self.run(line).await;
     }
@@ -138,7 +139,7 @@ async fn a_sync_changes_only_its_prefix_and_no_lock() {
         .exits(0, &format!("{sync} --delete --yes -o json"))
         .await;
     let again = again.json();
-    assert_eq!((&again["equal"], &again["undo"]), (&json!(3), &Value::Null));
+    assert_eq!(again["equal"], 3);
     assert_eq!(site.run(contexts).await, versions);
 
     site.write("files/lock", "1");
@@ -242,11 +243,6 @@ async fn an_empty_or_invalid_source_changes_nothing() {
         ("a/ --from-prefix a/b/", 4, "overlap"),
         ("a/b/ --from-prefix a/ --from-cluster twin", 4, "overlap"),
         ("a/ --from-cluster twin", 4, "overlap"),
-        (
-            "b/ --from-prefix a/ --undo-dir config.toml",
-            4,
-            "--undo-dir",
-        ),
     ] {
         let script =
             format!("RINGMASTER_CONFIG=config.toml {sync} {arguments} -e $RINGMASTER_ENDPOINTS");
@@ -267,8 +263,9 @@ async fn files_give_their_keys_once() {
     site.link("map/..data", "..2027_01_31");
     site.link("map/db.json", "..data/db.json");
     site.link("map/tls", "..data/tls");
-    // the second run finds the undo backup of the first in its directory
-    let sync = "cd map; ringmaster sync --from-dir . --undo-dir . --yes --prefix";
+    // 0.10.0 may have left an undo backup there
+    site.run("ringmaster put old 1; ringmaster export > in; ringmaster put old 2; ringmaster import in --overwrite --yes --undo-dir map; ringmaster del old").await;
+    let sync = "cd map; ringmaster sync --from-dir . --yes --prefix";
     site.run(&format!("{sync} a/")).await;
     site.run(&format!("{sync} b/ --raw; ls -d undo-*")).await;
     let expected = "a/db\t{\"v\":1.10}\na/tls/caf\u{e9}\t\"secret\"\n\

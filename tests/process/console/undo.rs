@@ -60,12 +60,13 @@ async fn change(
     }
 }
 
-/// Runs the command with this word that `history` has printed, in a shell.
+/// Runs the command with this word that the console has printed, with `--yes` in a shell.
 async fn paste(cluster: &Cluster, listing: &Ended, word: &str) -> Ended {
     let mut lines = listing.err.lines();
     let line = lines.find(|line| line.starts_with("  ringmaster revert") && line.contains(word));
     let line = line.unwrap_or_else(|| panic!("{listing:?}"));
-    command::wait(bash(cluster, line).spawn().expect("bash starts")).await
+    let line = line.replacen("revert", "revert --yes", 1);
+    command::wait(bash(cluster, &line).spawn().expect("bash starts")).await
 }
 
 async fn value(all: &[String], key: &str) -> Value {
@@ -93,7 +94,14 @@ async fn one_command_undoes_the_latest_change_of_a_key() {
     assert_eq!(value(&all, key).await, 1);
     succeeds(&all, &["revert", key]).await;
     assert_eq!(value(&all, key).await, 1, "that was only the plan");
-    succeeds(&all, &["revert", key, "--yes"]).await;
+    let undo_latest = async |key: &str| {
+        let refused = ringmaster(&all, &["revert", key, "--yes"]).await;
+        assert_eq!(refused.code, Some(2), "{refused:?}");
+        for _ in 0..2 {
+            assert_eq!(paste(&cluster, &refused, "--before").await.code, Some(0));
+        }
+    };
+    undo_latest(key).await;
     assert_eq!(value(&all, key).await, 2);
 
     run(&all, "put c:gone 1; del c:gone; del c:gone; del c:never; put c:new 1; put c:ttl 1 --ttl 1h; del c:ttl").await;
@@ -107,7 +115,8 @@ async fn one_command_undoes_the_latest_change_of_a_key() {
             "{found}"
         );
     }
-    run(&all, "revert c:gone --yes; revert c:new --yes").await;
+    undo_latest("c:gone").await;
+    undo_latest("c:new").await;
     assert_eq!(value(&all, "c:gone").await, 1);
     assert_eq!(ringmaster(&all, &words("get c:new")).await.code, Some(1));
     assert_eq!(
@@ -170,7 +179,7 @@ async fn the_undo_of_a_period_of_one_client_spares_the_others() {
         ("--prefix c: --from 1h", 2),
         ("--prefix c: --client deploy --until 1s", 2),
         // these would have to guess where its job began
-        ("--prefix c: --client deploy --yes", 4),
+        ("--prefix c: --client deploy --yes", 2),
         ("c:0 --client deploy --yes", 2),
     ] {
         let ended = ringmaster(&all, &words(&format!("revert {flags}"))).await;

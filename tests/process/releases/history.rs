@@ -59,6 +59,8 @@ async fn latest_release_and_this_one_read_the_journals_of_each_other() {
             run(0, "history c:other --purge --keep-current --yes").await;
         }
     }
-    run(2, "revert c:k --yes").await;
+    let changes = run(2, "history c:k --output=json").await.json();
+    let time = changes["changes"][0]["at"].as_str().expect("a time");
+    run(2, &format!("revert c:k --before {time} --yes")).await;
     cluster.reads(0, "c:k", &json!(3)).await;
 }

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use ringmaster_shared::api::change_sets::{
-    AbortRequest, BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, CommitRequest,
-    PATH, PartResponse, UploadRequest, UploadResponse,
+use ringmaster_shared::api::{
+    change_sets::{
+        AbortRequest, BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, CommitRequest,
+        PATH, PartResponse, UploadRequest, UploadResponse,
+    },
+    feature::Feature,
 };
 
 use super::{Node, PATIENT_TIMEOUT, encode, get, path};
@@ -26,7 +29,14 @@ impl Node<'_> {
     }
 
     pub async fn begin_change_set(self, request: &BeginRequest) -> Result<ChangeSet> {
-        self.post(PATH, request).await
+        let response = self.post(PATH, request).await;
+        if request.returns_to.is_some() {
+            self.using(Feature::RETURN_TO_CHANGE_SET, response).await
+        } else if request.no_undo {
+            self.using(Feature::CHANGE_SET_WITHOUT_UNDO, response).await
+        } else {
+            response
+        }
     }
 
     pub async fn upload_plan(

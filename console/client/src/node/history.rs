@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use ringmaster_shared::api::versions::{
-    Keys, PurgeResponse, VersionsQuery, VersionsResponse, WAIT_MAX,
+use ringmaster_shared::api::{
+    feature::Feature,
+    versions::{Keys, PurgeResponse, VersionsQuery, VersionsResponse, WAIT_MAX},
 };
 
 use super::{Node, get, path};
@@ -22,14 +23,19 @@ impl Node<'_> {
             ("until", query.until.map(|time| time.to_string())),
             ("after", query.after.clone()),
             ("latest", text(query.latest)),
+            ("stored", text(query.stored)),
             ("limit", query.limit.map(|keys| keys.to_string())),
             ("versions", query.versions.map(|count| count.to_string())),
             ("values", text(query.values)),
         ];
         let patient = self.with_timeout(TIMEOUT.max(self.timeout));
-        patient
+        let response = patient
             .call(get(path("/api/v1/versions", &parameters)))
-            .await
+            .await;
+        if query.stored {
+            return self.using(Feature::LAST_WRITES, response).await;
+        }
+        response
     }
 
     pub async fn purge_history(self, keys: &Keys) -> Result<PurgeResponse> {

@@ -3,9 +3,11 @@
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
+use ring::digest::{self, SHA256};
 use ringmaster_client::admin::Content;
+use ringmaster_ops::format::hex;
 use ringmaster_shared::{
-    collection,
+    collection::{self, CollectionKind},
     export::{Line, Sibling},
     json_text::JsonText,
     time,
@@ -32,6 +34,26 @@ impl Value {
         self.expires_at.is_some_and(|deadline| deadline <= now)
     }
 
+    /// A value with the same deadline, which has a hash in place of the content.
+    #[must_use]
+    pub fn digest(&self) -> Self {
+        let mut hash = digest::Context::new(&SHA256);
+        let (tag, bytes) = match &self.content {
+            Content::Json(text) => (b"j", text.as_str().as_bytes()),
+            Content::Raw(bytes) => (b"r", bytes.as_slice()),
+            Content::Collection(CollectionKind::Hash, text) => (b"h", text.as_str().as_bytes()),
+            Content::Collection(CollectionKind::SortedSet, text) => {
+                (b"z", text.as_str().as_bytes())
+            }
+        };
+        hash.update(tag);
+        hash.update(bytes);
+        Self {
+            content: Content::Json(JsonText::string(&hex(hash.finish().as_ref()))),
+            expires_at: self.expires_at,
+        }
+    }
+
     /// Whether this is the `saved` value, perhaps after a renewal.
     pub fn continues(&self, saved: &Self) -> bool {
         self.content == saved.content
@@ -53,6 +75,13 @@ pub fn distinct(values: Vec<Value>) -> Vec<Value> {
         }
     }
     distinct
+}
+
+/// Whether a key has these siblings and no others, in any order. They may be renewed, and those that are due may be gone.
+pub fn holds(found: &[Value], values: &[Value], now: Timestamp) -> bool {
+    let is_found = |own: &Value| found.iter().any(|value| value.continues(own));
+    let is_own = |value: &Value| values.iter().any(|own| value.continues(own));
+    found.iter().all(is_own) && values.iter().all(|own| own.is_due(now) || is_found(own))
 }
 
 /// A key that has a value.
@@ -175,13 +204,6 @@ impl Entry {
     pub fn has(&self, found: &Value) -> bool {
         self.values.iter().any(|own| found.continues(own))
     }
-
-    /// Whether the cluster has these siblings and no others, in any order. Those that are due may be gone.
-    pub fn is_same(&self, found: &[Value], now: Timestamp) -> bool {
-        let is_found = |own: &Value| found.iter().any(|value| value.continues(own));
-        found.iter().all(|value| self.has(value))
-            && (self.values.iter()).all(|own| own.is_due(now) || is_found(own))
-    }
 }
 
 #[cfg(test)]
@@ -266,7 +288,7 @@ mod tests {
             (None, 10, false),
         ] {
             let found = [value("new", deadline)];
-            let same = entry.is_same(&found, time(now));
+            let same = holds(&found, &entry.values, time(now));
             assert_eq!(same, is_same, "{deadline:?} at {now}");
         }
         assert!(!value("v", Some(20)).continues(&value("v", None)));

@@ -9,13 +9,14 @@ use std::{
 };
 
 use ringmaster_client::{Error as ClientError, ErrorCode};
+use ringmaster_shared::api::change_sets::ChangeSetState;
 use tokio::task::block_in_place;
 
 use super::{Options, retention::Draft};
 use crate::{
     archive::Entry,
     bulk::{Cluster, Earlier, Extent, Meter, Observer, Page},
-    change_sets::title,
+    change_sets::{is_aborted, title},
 };
 
 /// Reasons for missing keys that the manifest lists.
@@ -58,6 +59,10 @@ pub async fn all_keys(
     // an incomplete backup may lack any key, and its cluster cannot list a prefix
     if copy.missing.is_empty() {
         copy.read_deployed_again(&earlier).await?;
+        let mut aborted = cluster.change_sets_since(&earlier).await?;
+        aborted.retain(|set| set.state == ChangeSetState::Incomplete && is_aborted(set));
+        let why = |set| format!("it has a part of {}, which was aborted", title(set));
+        copy.missing.extend(aborted.iter().map(why));
     }
     Ok(copy.missing)
 }

@@ -17,7 +17,7 @@ use ringmaster_shared::{id::ClusterId, key::Key};
 use super::policy::{self, Candidate, Fate, Keep};
 use crate::{
     archive::{self, Backup, Entry, History, Input, Kind, Listed, Manifest, Origin, Writer},
-    bulk::is_lock,
+    pipeline::is_lock,
 };
 
 /// A backup that is being written.

@@ -12,6 +12,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
+    sync::Mutex,
     time::SystemTime,
 };
 
@@ -35,10 +36,11 @@ use serde::de::IgnoredAny;
 use super::{
     Clock, Cluster,
     adding::{fail_over, fits_a_batch},
-    is_lock,
-    reading::Found,
 };
-use crate::archive::{Entry, Value};
+use crate::{
+    archive::{Entry, Value},
+    pipeline::{Expected, Failure, Round, Verdict, is_lock, judge, repeat},
+};
 
 /// Versions that may be replaced, because they are saved: hashes of keys and their contexts.
 #[derive(Debug, Default)]
@@ -49,7 +51,7 @@ impl Saved {
         self.0.insert(hash(key), hash(context));
     }
 
-    fn has(&self, key: &str, context: &str) -> bool {
+    pub(super) fn has(&self, key: &str, context: &str) -> bool {
         self.0.get(&hash(key)) == Some(&hash(context))
     }
 }
@@ -105,13 +107,13 @@ impl Tally {
         true
     }
 
-    /// An entry that the cluster has. `tried` is `None` if it had it before.
-    fn count(&mut self, tried: Option<&Tried>) {
+    /// The counter of an entry that the cluster has. `tried` is `None` if it had it before.
+    fn of_done(&mut self, tried: Option<Tried>) -> &mut u64 {
         match tried {
-            None => self.equal += 1,
-            Some(Tried { yields: true, .. }) => self.changed += 1,
-            Some(Tried { replaces, .. }) if *replaces => self.replaced += 1,
-            Some(_) => self.added += 1,
+            None => &mut self.equal,
+            Some(Tried { yields: true, .. }) => &mut self.changed,
+            Some(Tried { replaces: true, .. }) => &mut self.replaced,
+            Some(_) => &mut self.added,
         }
     }
 }
@@ -134,7 +136,7 @@ impl std::ops::AddAssign for Tally {
 enum Written {
     Done,
     /// Perhaps not stored: read the key again.
-    Unsure(String),
+    Unsure(ClientError),
     Refused(String),
 }
 
@@ -154,15 +156,67 @@ struct Write {
     entry: Entry,
     /// `None`: only if the key is still absent.
     context: Option<String>,
+    tried: Tried,
+}
+
+/// An entry, and what has happened to it if a write of it may have been stored.
+type Open = (Entry, Option<Tried>);
+
+/// What is left to write after a read of the key. It counts an entry that needs nothing.
+fn next_write(
+    (mut entry, before): Open,
+    (found, context): (Vec<Value>, String),
+    saved: &Saved,
+    now: Timestamp,
+    tally: &mut Tally,
+) -> Option<Write> {
+    let read = (&found[..], &*context);
+    let verdict = judge(&entry.key, &entry.values, &Expected::Anything, read, now);
+    let ours = found.iter().filter(|value| entry.has(value)).count();
+    let creates = found.is_empty() && entry.values.len() == 1;
+    let mut tried = before.unwrap_or_default();
+    let is_stored = std::mem::take(&mut tried.is_stored);
+    let counter = match before {
+        _ if verdict == Verdict::Equal && !found.is_empty() => tally.of_done(before),
+        None if verdict == Verdict::Locked => {
+            tally.locks.insert(entry.key);
+            return None;
+        }
+        Some(_) if 0 < ours && ours < found.len() => {
+            let theirs = found.into_iter().filter(|value| !entry.has(value));
+            (entry.values, tried.yields) = (theirs.collect(), true);
+            return Some(Write::new(entry, Some(context), tried));
+        }
+        _ if entry.is_due(now) && is_stored => tally.of_done(before),
+        _ if entry.is_due(now) => &mut tally.expired,
+        _ if is_stored => &mut tally.changed,
+        _ if found.is_empty() => {
+            return Some(Write::new(entry, (!creates).then_some(context), tried));
+        }
+        // unchanged, also by an earlier attempt
+        _ if saved.has(&entry.key, &context) => {
+            (tried.replaces, tried.yields) = (true, false);
+            return Some(Write::new(entry, Some(context), tried));
+        }
+        // An earlier attempt stored a part of the siblings. Replaced by all of them, the winner stays the winner.
+        Some(_) if ours == found.len() => return Some(Write::new(entry, Some(context), tried)),
+        _ => &mut tally.kept,
+    };
+    *counter += 1;
+    None
+}
+
+impl Write {
+    fn new(entry: Entry, context: Option<String>, tried: Tried) -> Self {
+        Self {
+            entry,
+            context,
+            tried,
+        }
+    }
 }
 
 impl Cluster {
-    /// Reads the current values of some entries, in their order.
-    pub async fn current(&self, entries: &[Entry]) -> anyhow::Result<Vec<Found>> {
-        let keys: Vec<String> = entries.iter().map(|entry| entry.key.clone()).collect();
-        self.get(&keys).await
-    }
-
     /// Writes the entries whose keys are absent, and those that replace a saved version.
     pub async fn restore(
         &self,
@@ -175,110 +229,66 @@ impl Cluster {
         let keys = entries.len();
         let added = self.add_absent(entries).await;
         tally.added = added.count;
-        tally += self
-            .read_and_write(added.rest, HashMap::new(), saved, clock)
-            .await?;
+        let open = added.rest.into_iter().map(|entry| (entry, None)).collect();
+        tally += self.read_and_write(open, saved, clock).await?;
         self.forecast.note(tally.added, keys);
         Ok(tally)
     }
 
-    /// `tried` has the keys whose write may have been stored.
     async fn read_and_write(
         &self,
-        mut entries: Vec<Entry>,
-        mut tried: HashMap<String, Tried>,
+        open: Vec<Open>,
         saved: &Saved,
         clock: Clock,
     ) -> anyhow::Result<Tally> {
-        let mut tally = Tally::default();
-        let mut backoff = self.retry.begin();
-        while !entries.is_empty() {
-            let found = self.current(&entries).await?;
-            let (mut writes, time) = (Vec::new(), clock.now());
-            for (mut entry, found) in entries.into_iter().zip(found) {
-                let before = tried.get(&entry.key);
-                let is_ours = |value: &Value| entry.has(value);
-                let creates = matches!(found, Found::Nothing(_)) && entry.values.len() == 1;
-                let mut now = before.copied().unwrap_or_default();
-                let context = match (found, before) {
-                    (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
-                    (Found::Values(found, _), _) if entry.is_same(&found, time) => {
-                        tally.count(before);
-                        continue;
-                    }
-                    (Found::Values(found, _), None) if is_lock(&entry.key, &found) => {
-                        tally.locks.insert(entry.key);
-                        continue;
-                    }
-                    (Found::Values(found, context), Some(_))
-                        if found.iter().any(is_ours) && !found.iter().all(is_ours) =>
-                    {
-                        let theirs = found.into_iter().filter(|value| !is_ours(value)).collect();
-                        entry.values = theirs;
-                        now.yields = true;
-                        context
-                    }
-                    (_, Some(stored)) if stored.is_stored && entry.is_due(time) => {
-                        tally.count(before);
-                        continue;
-                    }
-                    _ if entry.is_due(time) => {
-                        tally.expired += 1;
-                        continue;
-                    }
-                    (_, Some(before)) if before.is_stored => {
-                        tally.changed += 1;
-                        continue;
-                    }
-                    // unchanged, also by an earlier attempt
-                    (Found::Values(_, context), _) if saved.has(&entry.key, &context) => {
-                        now.replaces = true;
-                        now.yields = false;
-                        context
-                    }
-                    // An earlier attempt stored a part of the siblings. Replaced by all of them, the winner
-                    // stays the winner.
-                    (Found::Values(found, context), Some(_)) if found.iter().all(is_ours) => {
-                        context
-                    }
-                    (Found::Values(..), _) => {
-                        tally.kept += 1;
-                        continue;
-                    }
-                    (Found::Nothing(context), _) => context,
-                };
-                now.is_stored = false;
-                tried.insert(entry.key.clone(), now);
-                let context = (!creates).then_some(context);
-                writes.push(Write { entry, context });
-            }
-            entries = Vec::new();
-            let mut unsure = None;
-            for (write, written) in self.write(writes).await? {
-                let key = &write.entry.key;
-                match written {
-                    // read again: a client may have written it as well
-                    Written::Done => {
-                        if let Some(tried) = tried.get_mut(key) {
-                            tried.is_stored = true;
-                        }
-                        entries.push(write.entry);
-                    }
-                    Written::Refused(why) => tally.refused.push(format!("{key:?}: {why}")),
-                    Written::Unsure(why) if backoff.is_exhausted() => {
-                        bail!("cannot write {key:?}: {why}")
-                    }
-                    Written::Unsure(why) => {
-                        unsure = Some(why);
-                        entries.push(write.entry);
-                    }
+        let tally = &Mutex::new(Tally::default());
+        let round = |open| async move {
+            let mut own = Tally::default();
+            let round = self.round(open, saved, clock, &mut own).await;
+            *tally.lock().expect("not poisoned") += own;
+            round
+        };
+        repeat(&self.retry, "write", open, round).await?;
+        Ok(std::mem::take(&mut *tally.lock().expect("not poisoned")))
+    }
+
+    /// Reads the keys, and writes those that need it. Each of these stays open, because a client may write it as well.
+    async fn round(
+        &self,
+        open: Vec<Open>,
+        saved: &Saved,
+        clock: Clock,
+        tally: &mut Tally,
+    ) -> anyhow::Result<Round<Open>> {
+        let keys: Vec<String> = open.iter().map(|(entry, _)| entry.key.clone()).collect();
+        let (found, now) = (self.get(&keys).await?, clock.now());
+        let mut writes = Vec::new();
+        for (open, found) in open.into_iter().zip(found) {
+            let found = found.readable(&open.0.key)?;
+            writes.extend(next_write(open, found, saved, now, tally));
+        }
+        let (mut open, mut failure) = (Vec::new(), None);
+        for (
+            Write {
+                entry, mut tried, ..
+            },
+            written,
+        ) in self.write(writes).await?
+        {
+            match written {
+                Written::Done => tried.is_stored = true,
+                Written::Unsure(error) => {
+                    let key = entry.key.clone();
+                    failure = Some(Failure { key, error });
+                }
+                Written::Refused(why) => {
+                    tally.refused.push(format!("{:?}: {why}", entry.key));
+                    continue;
                 }
             }
-            if let Some(why) = unsure {
-                backoff.pause_after(&why).await;
-            }
+            open.push((entry, Some(tried)));
         }
-        Ok(tally)
+        Ok(Round { open, failure })
     }
 
     /// Why the token must not write one of `keys`, if so.
@@ -294,30 +304,6 @@ impl Cluster {
         let snapshot = Collector::new(&quick).snapshot(Probes::None).await.ok()?;
         let mut findings = doctor::findings(&snapshot.cluster()).into_iter();
         Some(findings.find(|f| f.code == Code::WriteQuorumLost)?.title)
-    }
-
-    /// Deletes a key in exactly the version that was saved; returns whether it was.
-    pub async fn delete_saved(&self, key: &str, saved: &Saved) -> anyhow::Result<bool> {
-        let mut backoff = self.retry.begin();
-        loop {
-            let found = self.get(&[key.to_owned()]).await?;
-            let context = match found.into_iter().next() {
-                Some(Found::Values(_, context)) if saved.has(key, &context) => Some(context),
-                Some(Found::Nothing(_)) => return Ok(true),
-                _ => return Ok(false),
-            };
-            match self
-                .send(key, &Mutation::delete().with_context(context))
-                .await?
-            {
-                Written::Done => return Ok(true),
-                Written::Refused(why) => bail!("cannot delete {key:?}: {why}"),
-                Written::Unsure(why) if backoff.is_exhausted() => {
-                    bail!("cannot delete {key:?}: {why}")
-                }
-                Written::Unsure(why) => backoff.pause_after(&why).await,
-            }
-        }
     }
 
     /// Most in one request, and the others one by one.
@@ -362,11 +348,10 @@ impl Cluster {
         let mut results = match sent {
             Ok(results) => results.into_iter(),
             Err(error) => {
-                let why = error.to_string();
                 if let Written::Refused(why) = outcome(&error)? {
                     bail!(why);
                 }
-                let unsure = |write| (write, Written::Unsure(why.clone()));
+                let unsure = |write| (write, Written::Unsure(error.clone()));
                 return Ok(writes.into_iter().map(unsure).collect());
             }
         };
@@ -427,14 +412,11 @@ pub(super) fn puts(entry: &Entry, context: Option<&String>) -> impl Iterator<Ite
 fn outcome(error: &ClientError) -> anyhow::Result<Written> {
     let why = error.why().to_owned();
     match error.code() {
-        None => Ok(Written::Unsure(error.to_string())),
         Some(ErrorCode::ReadOnly | ErrorCode::NotAuthenticated | ErrorCode::NotAllowed) => {
             Err(anyhow!(why))
         }
-        // a client has created the key
-        Some(ErrorCode::PreconditionFailed) => Ok(Written::Unsure(why)),
-        Some(_) if error.is_temporary() => Ok(Written::Unsure(why)),
-        Some(_) => Ok(Written::Refused(why)),
+        _ if Failure::may_pass(error) => Ok(Written::Unsure(error.clone())),
+        _ => Ok(Written::Refused(why)),
     }
 }
 

@@ -9,18 +9,18 @@ use std::{
 };
 
 use anyhow::{bail, ensure};
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, TryStreamExt};
 use ringmaster_client::Client;
 use ringmaster_ops::format;
-use ringmaster_shared::api::{
-    change_sets::{
-        BeginRequest, ChangeSet, ChangeSetState, KEYS_MAX, PART_BYTES, PlannedWrite, UploadRequest,
-    },
-    data::BATCH_MAX,
+use ringmaster_shared::api::change_sets::{
+    BeginRequest, ChangeSet, ChangeSetState, KEYS_MAX, PART_BYTES, PlannedWrite, UploadRequest,
 };
 
-use super::{refusal, title};
-use crate::bulk::{AT_ONCE, Cluster, Observer, Refused};
+use super::{is_aborted, refusal, title};
+use crate::{
+    bulk::{AT_ONCE, Cluster, Observer, Refused},
+    pipeline::cut,
+};
 
 /// After so long without progress, the console leaves a committed change set to the nodes.
 const STALL: Duration = Duration::from_secs(60);
@@ -54,8 +54,12 @@ impl Draft {
         observer: Observer,
     ) -> anyhow::Result<Self> {
         let client = cluster.patient().clone();
+        let nonce = rand::random::<u64>() >> 16;
+        // nodes of 0.10.0 keep the plan only if it has a name, so the default name is the ID
+        let unnamed = (!request.no_undo).then(|| format!("{nonce:012x}"));
         let request = BeginRequest {
-            nonce: Some(rand::random()),
+            nonce: Some(nonce),
+            name: request.name.clone().or(unnamed),
             ..request.clone()
         };
         let set = client.read(|node| node.begin_change_set(&request)).await;
@@ -69,9 +73,18 @@ impl Draft {
         })
     }
 
-    /// A refused change set withholds this advice, which would undo the one that has committed instead.
+    pub fn set(&self) -> &ChangeSet {
+        &self.set
+    }
+
+    /// It is reported if the work ends early, after the change set may have taken effect.
     pub fn set_undo_advice(&mut self, advice: String) {
         self.undo_advice = Some(advice);
+    }
+
+    /// Ends without a commit, and without a report.
+    pub fn discard(mut self) {
+        self.known = Known::Reported;
     }
 
     fn report_undo_advice(&mut self) {
@@ -86,18 +99,11 @@ impl Draft {
         writes: impl Stream<Item = anyhow::Result<PlannedWrite>>,
     ) -> anyhow::Result<()> {
         let (mut meter, mut keys) = ((self.observer.begin)("uploaded"), 0);
-        let writes = pin!(writes.fuse());
-        let parts = stream::try_unfold(writes, async |mut writes| {
-            let (mut part, mut bytes) = (Vec::new(), 0);
-            while part.len() < BATCH_MAX
-                && bytes < PART_BYTES
-                && let Some(write) = writes.try_next().await?
-            {
-                bytes += write.new.as_ref().map_or(0, |new| new.value.as_str().len());
-                part.push(write);
-            }
-            anyhow::Ok((!part.is_empty()).then_some((part, writes)))
-        });
+        let size = |write: &PlannedWrite| {
+            let new = write.new.as_ref();
+            (1, new.map_or(0, |new| new.value.as_str().len()))
+        };
+        let parts = cut(writes, PART_BYTES, size);
         let mut uploads = pin!(
             parts
                 .map_ok(|part| self.upload_part(part))
@@ -140,7 +146,7 @@ impl Draft {
         Ok(keys)
     }
 
-    /// Returns the change set when it is applied.
+    /// Returns the change set when each key is written or skipped.
     pub async fn commit(mut self) -> anyhow::Result<ChangeSet> {
         let (mut meter, mut progressed) = ((self.observer.begin)("applied"), (0, Instant::now()));
         self.known = Known::Unknown;
@@ -160,16 +166,17 @@ impl Draft {
                 Ok(set) => set,
             };
             self.known = Known::Committed;
-            self.report_undo_advice();
             let done = set.counts.written() + set.counts.skipped;
             if set.state != ChangeSetState::Applying {
                 self.known = Known::Reported;
-                ensure!(
-                    set.state != ChangeSetState::Incomplete && done >= set.keys,
-                    "{} has ended incomplete, after at least {}: it was aborted, or its plan was lost",
-                    title(&set),
-                    format::plural(done as usize, "key")
-                );
+                if is_aborted(&set) {
+                    self.report_undo_advice();
+                    bail!(
+                        "{} has ended incomplete, after at least {}: it was aborted, or its plan was lost",
+                        title(&set),
+                        format::plural(done as usize, "key")
+                    );
+                }
                 return Ok(set);
             }
             if done > progressed.0 {
@@ -187,7 +194,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        if self.known == Known::Unknown {
+        if matches!(self.known, Known::Unknown | Known::Committed) {
             self.report_undo_advice();
         }
         let title = title(&self.set);
@@ -198,7 +205,7 @@ impl Drop for Draft {
         (self.observer.notice)(&match self.known {
             Known::Uncommitted => format!("{title} was not committed, so it changes no key"),
             Known::Unknown => {
-                format!("{title} may have been committed, and changes all its keys or none; {look}")
+                format!("{title} may have been committed, and the nodes complete it if so; {look}")
             }
             Known::Committed => format!("{title} is committed, and the nodes complete it; {look}"),
             Known::Reported => return,

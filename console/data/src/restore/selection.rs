@@ -22,6 +22,14 @@ impl Default for Selection {
 }
 
 impl Selection {
+    /// All its keys begin with this.
+    pub fn prefix(&self) -> &str {
+        match self {
+            Self::Prefix(prefix) => prefix,
+            Self::Keys(_) => "",
+        }
+    }
+
     pub(super) fn contains(&self, key: &str) -> bool {
         match self {
             Self::Prefix(prefix) => key.starts_with(prefix),

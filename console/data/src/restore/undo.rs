@@ -7,16 +7,14 @@ use std::{
 
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
-use ring::digest::{self, SHA256};
-use ringmaster_client::admin::Content;
-use ringmaster_ops::format::hex;
-use ringmaster_shared::{collection::CollectionKind, id::ClusterId, json_text::JsonText};
+use ringmaster_shared::id::ClusterId;
 use rustix::fs::Access;
 use tokio::task::block_in_place;
 
 use crate::{
     archive::{Backup, Entry, Kind, Manifest, Origin, Value, Writer},
     bulk::Saved,
+    pipeline::Compared,
 };
 
 const NO_ROOM: &str = "cannot write the undo backup; name another directory with --undo-dir";
@@ -30,13 +28,6 @@ pub fn directory(named: Option<&Path>, usual: &Path) -> anyhow::Result<PathBuf> 
         None => first,
     };
     found.context(NO_ROOM)
-}
-
-/// Like [`directory`], for a command that has no usual one.
-pub fn named_or_state_directory(named: Option<&Path>) -> anyhow::Result<PathBuf> {
-    let dir = named.map(Path::to_owned).or_else(state_directory);
-    let dir = dir.context("neither HOME nor XDG_STATE_HOME is set");
-    dir.and_then(|dir| writable(&dir)).context(NO_ROOM)
 }
 
 /// The absolute path, if this process can create `dir` or write to it.
@@ -64,26 +55,9 @@ fn state_directory() -> Option<PathBuf> {
 
 /// The line of an added key. It has a digest of the values, so that the way back leaves a client's later write alone.
 pub(super) fn added(key: &str, values: &[Value]) -> Entry {
-    let digest = |value: &Value| {
-        let mut hash = digest::Context::new(&SHA256);
-        let (tag, bytes) = match &value.content {
-            Content::Json(text) => (b"j", text.as_str().as_bytes()),
-            Content::Raw(bytes) => (b"r", bytes.as_slice()),
-            Content::Collection(CollectionKind::Hash, text) => (b"h", text.as_str().as_bytes()),
-            Content::Collection(CollectionKind::SortedSet, text) => {
-                (b"z", text.as_str().as_bytes())
-            }
-        };
-        hash.update(tag);
-        hash.update(bytes);
-        Value {
-            content: Content::Json(JsonText::string(&hex(hash.finish().as_ref()))),
-            expires_at: value.expires_at,
-        }
-    };
     Entry {
         key: key.to_owned(),
-        values: values.iter().map(digest).collect(),
+        values: values.iter().map(Value::digest).collect(),
     }
 }
 
@@ -119,14 +93,15 @@ impl<'a> Recorder<'a> {
     }
 
     /// Saves a version that the restore replaces or deletes.
-    pub fn save(&mut self, entry: &Entry, context: &str) -> anyhow::Result<()> {
-        self.saved.add(&entry.key, context);
-        block_in_place(|| self.writer()?.add(entry)).context(NO_ROOM)
+    pub fn save(&mut self, compared: &Compared) -> anyhow::Result<()> {
+        self.saved.add(&compared.key, &compared.context);
+        let (key, values) = (compared.key.clone(), compared.found.clone());
+        block_in_place(|| self.writer()?.add(&Entry { key, values })).context(NO_ROOM)
     }
 
-    /// Notes an entry that the restore adds.
-    pub fn note_added(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        let line = added(&entry.key, &entry.values);
+    /// Notes a key that the restore adds.
+    pub fn note_added(&mut self, key: &str, values: &[Value]) -> anyhow::Result<()> {
+        let line = added(key, values);
         block_in_place(|| self.writer()?.note_added(&line)).context(NO_ROOM)
     }
 

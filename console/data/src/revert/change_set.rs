@@ -1,253 +1,211 @@
-//! Undoes one change set by its plan: each key that still has the new value gets the old one again.
-//!
-//! A later deploy may rely on any key of its prefix, also on one that it has not changed. So deploys are undone in reverse order.
+//! Undoes change sets by their plans, as a whole or not at all.
 
-use std::{fmt, pin::pin};
+use std::{fs::File, pin::pin};
 
 use anyhow::bail;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
+use futures_util::{TryStreamExt, stream};
 use ringmaster_client::history::Skip;
-use ringmaster_shared::api::{
-    change_sets::{
-        BeginRequest, ChangeSet, ChangeSetsQuery, ChangeSetsResponse, PlanEntry, PlannedWrite,
-    },
-    data::LIST_PAGE_MAX,
+use ringmaster_shared::api::change_sets::{
+    BeginRequest, ChangeSet, ChangeSetState, ChangeSetsResponse,
 };
 
-use super::{Applied, Preview};
+use super::{
+    Applied, Count, Preview,
+    folding::Folded,
+    order::{self, Obstacle, Scope},
+};
 use crate::{
-    archive::Value,
-    bulk::{AT_ONCE, Cluster, Found, Observer},
+    bulk::{Clock, Connected, Observer},
     change_sets::{self, Draft},
+    pipeline::{Compared, Verdict},
+    plan::{self, Deployed, Head, Line, Summary},
 };
 
+/// What becomes of a key that has neither the value to undo nor the old one. None of them touches a held lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verdict {
-    Equal,
-    Restore,
-    Delete,
-    ChangedLater,
+pub enum Edits {
+    Refuse,
+    Overwrite,
+    Keep,
 }
 
-/// `found` has the siblings of the key. A value whose deadline has passed is the same as none.
-fn verdict(old: Option<&Value>, new: Option<&Value>, found: &[Value], now: Timestamp) -> Verdict {
-    let holds = |planned: Option<&Value>| match (found, planned) {
-        ([], planned) => planned.is_none_or(|value| value.is_due(now)),
-        ([only], Some(planned)) => only.continues(planned),
-        _ => false,
-    };
-    match old.filter(|old| !old.is_due(now)) {
-        // first, because the change set may only have moved the deadline
-        Some(old) if holds(new) && found != std::slice::from_ref(old) => Verdict::Restore,
-        _ if holds(old) => Verdict::Equal,
-        None if holds(new) => Verdict::Delete,
-        _ => Verdict::ChangedLater,
-    }
+/// The error of a revert that would leave these keys as they are.
+#[derive(Debug, thiserror::Error)]
+#[error("keys have changed since the change set")]
+pub struct Edited {
+    pub keys: Count,
+    pub locks: Count,
 }
-
-/// The error of an undo that these later deploys prevent, the latest first.
-#[derive(Debug)]
-pub struct Overtaken {
-    pub key: String,
-    pub later: Vec<ChangeSet>,
-    /// There is one more, which the token may not read.
-    pub hidden: bool,
-    /// The key has neither the old nor the new value, so the deploys may not be independent.
-    pub has_changed: bool,
-}
-
-impl fmt::Display for Overtaken {
-    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        let verb = if self.has_changed {
-            "have changed"
-        } else {
-            "rely on"
-        };
-        write!(
-            f,
-            "a later change set is in effect, and may {verb} {:?}",
-            self.key
-        )
-    }
-}
-
-impl std::error::Error for Overtaken {}
 
 pub struct Undo<'a> {
-    pub cluster: &'a Cluster,
+    pub connected: &'a Connected,
     pub set: &'a ChangeSet,
-    /// The cluster's time.
-    pub now: Timestamp,
-    /// The operator knows that no later deploy relies on it. One that has changed its keys still prevents the undo:
-    /// the revert of that one would restore values of a deploy that counts as reverted.
-    pub out_of_order: bool,
+    pub scope: Scope,
+    pub edits: Edits,
+    pub clock: Clock,
     pub observer: Observer,
 }
 
-impl Undo<'_> {
-    /// Changes nothing.
-    pub async fn preview(&self) -> anyhow::Result<Preview> {
-        let (mut preview, mut keys) = (Preview::default(), 0);
-        let mut progress = self.observer.counting("compared", self.set.keys);
-        {
-            let mut parts = pin!(self.compare(&mut preview).await?);
-            while parts.try_next().await?.is_some() {
-                keys += self.set.keys / u64::from(self.set.parts);
-                progress(keys);
-            }
-        }
-        Ok(preview)
+/// A revert whose plan is written, and that has changed nothing yet.
+pub struct Prepared {
+    pub preview: Preview,
+    /// The number of change sets that it undoes.
+    pub undone: usize,
+    /// An earlier revert has done this.
+    pub is_done: bool,
+    draft: Option<Draft>,
+}
+
+impl Prepared {
+    fn is_needed(&self) -> bool {
+        !self.is_done || self.preview.steps() > 0
     }
 
-    pub async fn apply(&self) -> anyhow::Result<(Preview, Applied)> {
-        let request = BeginRequest {
-            prefix: self.set.prefix.clone(),
-            reverts: Some(self.set.id.clone()),
-            ..BeginRequest::default()
-        };
-        let draft = Draft::begin(self.cluster, &request, self.observer).await?;
-        let mut preview = Preview::default();
-        let writes = self
-            .compare(&mut preview)
-            .await?
-            .map_ok(|writes| stream::iter(writes).map(Ok));
-        draft.upload(writes.try_flatten()).await?;
+    pub async fn apply(self, plan: &File) -> anyhow::Result<Applied> {
         let mut applied = Applied {
-            already: preview.equal,
+            already: self.preview.equal,
             ..Applied::default()
         };
-        applied.add_result(draft.commit().await?);
-        Ok((preview, applied))
-    }
-
-    /// The writes that undo each part of the plan.
-    async fn compare(
-        &self,
-        preview: &mut Preview,
-    ) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<PlannedWrite>>>> {
-        let query = ChangeSetsQuery {
-            prefix: self.set.prefix.clone(),
-            name: None,
-            after: Some(self.set.id.clone()),
-            limit: Some(LIST_PAGE_MAX),
-        };
-        let later = self
-            .cluster
-            .patient()
-            .read(|node| node.change_sets(&query))
-            .await?;
-        let parts = change_sets::plan(self.cluster.patient(), self.set);
-        let parts = parts.map_err(change_sets::refusal);
-        let reads = parts.map_ok(|entries| async {
-            let keys: Vec<String> = entries.iter().map(|entry| entry.key.clone()).collect();
-            let found = self.cluster.get(&keys).await?;
-            anyhow::Ok(entries.into_iter().zip(found))
-        });
-        Ok(reads.try_buffered(AT_ONCE).map(move |part| {
-            let writes = part?.map(|(entry, found)| self.undo(entry, found, &later, preview));
-            writes.filter_map(Result::transpose).collect()
-        }))
-    }
-
-    fn undo(
-        &self,
-        entry: PlanEntry,
-        found: Found,
-        later: &ChangeSetsResponse,
-        preview: &mut Preview,
-    ) -> anyhow::Result<Option<PlannedWrite>> {
-        let PlanEntry { key, old, new } = entry;
-        let (found, context) = match found {
-            Found::Values(values, context) => (values, context),
-            Found::Nothing(context) => (Vec::new(), context),
-            Found::Unreadable(why) => bail!("cannot read {key:?}: {why}"),
-        };
-        let [before, after] = [old.clone(), new].map(|value| value.map(change_sets::value));
-        let verdict = verdict(before.as_ref(), after.as_ref(), &found, self.now);
-        let has_changed = verdict == Verdict::ChangedLater;
-        if has_changed || !self.out_of_order {
-            let (hidden, later) = (later.hidden_until.is_some(), later.change_sets.iter());
-            let later = later.filter(|set| key.starts_with(&set.prefix));
-            let later: Vec<ChangeSet> = later.cloned().collect();
-            if hidden || !later.is_empty() {
-                bail!(Overtaken {
-                    key,
-                    later,
-                    hidden,
-                    has_changed
-                });
-            }
+        if let Some(draft) = self.draft {
+            applied.add_result(plan::commit(plan, draft).await?);
         }
-        let (count, new) = match verdict {
-            Verdict::Restore => (&mut preview.restore, old),
-            Verdict::Delete => (&mut preview.delete, None),
-            Verdict::Equal => {
-                preview.equal += 1;
-                return Ok(None);
-            }
-            Verdict::ChangedLater => {
-                preview
-                    .skipped
-                    .entry(Skip::ChangedLater)
-                    .or_default()
-                    .add(&key);
-                return Ok(None);
-            }
-        };
-        count.add(&key);
-        Ok(Some(PlannedWrite { key, context, new }))
+        Ok(applied)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use ringmaster_client::admin::Content;
-
-    use super::*;
-
-    /// `a`, or `a5` for one that expires at second 5. The time is second 4.
-    fn values(words: &str) -> Vec<Value> {
-        let value = |word: &str| Value {
-            content: Content::Raw(word[..1].into()),
-            expires_at: word[1..]
-                .parse()
-                .ok()
-                .and_then(|at| Timestamp::from_second(at).ok()),
-        };
-        words.split_whitespace().map(value).collect()
+/// The change set that applies the plan with this head.
+pub fn request(head: &Head) -> BeginRequest {
+    BeginRequest {
+        prefix: head.prefix.clone().unwrap_or_default(),
+        is_revert: true,
+        reverts: head.change_set.clone(),
+        returns_to: head.returns_to.clone(),
+        ..BeginRequest::default()
     }
+}
 
-    #[test]
-    fn only_keys_that_still_have_the_new_value_go_back() {
-        use Verdict::{ChangedLater, Delete, Equal, Restore};
-        let now = Timestamp::from_second(4).expect("a time");
-        for (old, new, found, wanted) in [
-            ("a", "b", "b", Restore),
-            ("a", "", "", Restore),
-            ("", "b", "b", Delete),
-            ("a", "b", "a", Equal),
-            ("a", "a", "a", Equal),
-            ("", "b", "", Equal),
-            ("a", "b", "c", ChangedLater),
-            ("a", "b", "", ChangedLater),
-            ("a", "", "c", ChangedLater),
-            ("a", "b", "b c", ChangedLater),
-            ("a", "b", "b9", ChangedLater),
-            ("a5", "", "", Restore),
-            ("a3", "", "", Equal),
-            ("a3", "b", "b", Delete),
-            ("a", "b3", "", Restore),
-            ("a", "b5", "b9", Restore),
-            ("a5", "a9", "a9", Restore),
-        ] {
-            let got = verdict(
-                values(old).first(),
-                values(new).first(),
-                &values(found),
-                now,
-            );
-            assert_eq!(got, wanted, "{old} -> {new}, and then {found}");
+impl Undo<'_> {
+    fn head(&self) -> Head {
+        let (id, is_after) = (Some(self.set.id.clone()), self.scope == Scope::After);
+        Head {
+            cluster_id: self.connected.id.to_string(),
+            to: self.set.began_at,
+            prefix: Some(self.set.prefix.clone()),
+            change_set: id.clone().filter(|_| !is_after),
+            returns_to: id.filter(|_| is_after),
+            ..Head::default()
         }
     }
+
+    /// For [`Prepared::apply`]. The comparison follows the beginning of the change set, so no deploy comes between.
+    pub async fn prepare(&self, plan: &File) -> anyhow::Result<Prepared> {
+        // a retry needs no change set, and so no free disk space
+        if self.set.state == ChangeSetState::Reverted && self.scope != Scope::After {
+            let retry = self.preview(plan).await?;
+            if !retry.is_needed() {
+                return Ok(retry);
+            }
+        }
+        let cluster = &self.connected.cluster;
+        if self.set.state == ChangeSetState::Applying {
+            cluster.await_change_sets(&self.set.prefix).await?;
+        }
+        let draft = Draft::begin(cluster, &request(&self.head()), self.observer).await?;
+        match self.preview(plan).await {
+            Ok(prepared) if prepared.is_needed() => {
+                let draft = Some(draft);
+                Ok(Prepared { draft, ..prepared })
+            }
+            other => {
+                draft.discard();
+                other
+            }
+        }
+    }
+
+    /// Changes nothing. Its refusals are an [`Obstacle`] and [`Edited`].
+    pub async fn preview(&self, plan: &File) -> anyhow::Result<Prepared> {
+        let (cluster, prefix) = (&self.connected.cluster, &self.set.prefix);
+        let listed = change_sets::list(cluster.patient(), prefix, None).await;
+        let listed = listed.map_err(change_sets::refusal)?;
+        let head = Head {
+            deployed: Some(Deployed::of(&listed)),
+            ..self.head()
+        };
+        let sets = with_hidden_of_0_10_0(listed);
+        let target = sets.iter().find(|set| set.id == self.set.id);
+        let target = target.ok_or(Obstacle::Unknown)?;
+        let undone = order::undone(&sets, target, self.scope)?;
+        let prefixes = sets.iter().map(|set| &*set.prefix).collect();
+        let folded = Folded::read(cluster.patient(), &undone, prefixes, self.observer).await?;
+        let is_done = order::is_done(&sets, target, self.scope, |longer| {
+            folded.touched.contains(longer)
+        })?;
+
+        let (mut preview, mut writer) = (Preview::default(), plan::Writer::new(plan, head)?);
+        let (mut progress, mut done) = (self.observer.counting("compared", folded.keys()), 0);
+        let mut batches = pin!(cluster.compare(stream::iter(folded.wanted(is_done)), self.clock));
+        while let Some(batch) = batches.try_next().await? {
+            done += batch.len() as u64;
+            progress(done);
+            for compared in batch {
+                let mut compared = compared?;
+                if self.count(&mut compared, &mut preview) {
+                    writer.add(&Line::of(&compared))?;
+                }
+            }
+        }
+        if self.edits != Edits::Keep && !preview.skipped.is_empty() {
+            let mut take = |why| preview.skipped.remove(&why).unwrap_or_default();
+            let (keys, locks) = (take(Skip::ChangedLater), take(Skip::Lock));
+            bail!(Edited { keys, locks });
+        }
+        writer.finish(Summary::default())?;
+        Ok(Prepared {
+            preview,
+            undone: undone.len(),
+            is_done,
+            draft: None,
+        })
+    }
+
+    /// Returns whether the key has its old value afterwards.
+    fn count(&self, compared: &mut Compared, preview: &mut Preview) -> bool {
+        if compared.verdict == Verdict::Unexpected && self.edits == Edits::Overwrite {
+            compared.verdict = Verdict::between(&compared.found, &compared.target);
+            preview.overwritten.add(&compared.key);
+        }
+        let count = match compared.verdict {
+            Verdict::Equal => {
+                preview.equal += 1;
+                return true;
+            }
+            Verdict::Add | Verdict::Replace => &mut preview.restore,
+            Verdict::Delete => &mut preview.delete,
+            Verdict::Unexpected => preview.skipped.entry(Skip::ChangedLater).or_default(),
+            Verdict::Locked => preview.skipped.entry(Skip::Lock).or_default(),
+        };
+        count.add(&compared.key);
+        compared.verdict.writes()
+    }
+}
+
+/// A node of 0.10.0 lists no hidden change set, but tells when the latest one ended. That one counts as a deploy.
+fn with_hidden_of_0_10_0(listed: ChangeSetsResponse) -> Vec<ChangeSet> {
+    let mut sets = listed.change_sets;
+    if let Some(end) = listed
+        .hidden_until
+        .filter(|_| sets.iter().all(|set| !set.is_hidden))
+        && let Some(at) = sets.iter().position(|set| set.began_at < end)
+    {
+        let unknown = ChangeSet {
+            id: "unknown".to_owned(),
+            began_at: end,
+            keys: 1,
+            reverts: None,
+            ..sets[at].clone()
+        };
+        sets.insert(at, unknown.hidden());
+    }
+    sets
 }

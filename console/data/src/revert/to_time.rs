@@ -1,15 +1,10 @@
 //! Puts keys back as their history shows them at some time, in bounded memory.
 //!
-//! The preview writes a [plan](super::plan), and [`apply`] carries that out.
+//! The preview writes a [plan](crate::plan), and [`apply`] carries that out.
 
-use std::{
-    cell::RefCell,
-    fs::File,
-    io::{BufWriter, Write},
-    time::Duration,
-};
+use std::{cell::RefCell, fs::File, time::Duration};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::bail;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::{
@@ -17,24 +12,17 @@ use ringmaster_client::{
     admin::{Node, Retry},
     history::{Keys, Planned, Reverted, Skip, Step},
 };
-use ringmaster_shared::api::{
-    change_sets::{BeginRequest, ChangeSetState, PlannedWrite},
-    data::{BATCH_MAX, LIST_PAGE_MAX},
-};
+use ringmaster_shared::api::change_sets::{BeginRequest, ChangeSet, PlannedWrite};
 
-use super::{
-    Applied, Preview,
-    period::Period,
-    plan::{Deployed, Head, Line, Lines, Summary},
-};
+use super::{Applied, Preview, period::Period};
 use crate::{
-    bulk::{AT_ONCE, Cluster, Found, Observer},
-    change_sets::{self, Draft},
+    bulk::{AT_ONCE, BATCH_BYTES, Clock, Cluster, Observer},
+    change_sets::{self, Draft, PlannedKeys},
     history::weaker,
+    pipeline::{self, Expected, Failure, Round, Verdict, cut, repeat},
+    plan::{self, Deployed, Head, Line, Lines, Outdated, Summary},
 };
 
-/// Bytes of the plan whose keys are checked together.
-const BATCH_BYTES: usize = 4 << 20;
 /// A key that has more versions since a period began takes further queries.
 const PERIOD_VERSIONS: usize = 16;
 /// How long a request is repeated.
@@ -46,6 +34,10 @@ pub struct Wanted {
     pub to: Timestamp,
     /// Also the keys that had no value then.
     pub deletes: bool,
+    /// These are deleted anyway if they had no value then, so that no part of a later change set stays.
+    pub deployed_keys: PlannedKeys,
+    /// Of the prefix, from before the preview.
+    pub deployed: Option<Deployed>,
     /// Only the changes of this period, which begins directly after `to`.
     pub period: Option<Period>,
 }
@@ -69,20 +61,22 @@ impl Wanted {
     }
 }
 
-/// A plan would mix its keys with those of a later deploy.
-#[derive(Debug, thiserror::Error)]
-#[error("a change set has written keys of this prefix since the preview; make a new plan")]
-pub struct Outdated;
-
-/// It leaves out a change set that is being applied, which outdates a preview when it ends, and prevents a commit.
-async fn deployed(client: &Client, prefix: &str) -> ringmaster_client::Result<Deployed> {
-    let listed = change_sets::list(client, prefix, None, LIST_PAGE_MAX).await?;
-    let sets = listed.change_sets.into_iter().rev();
-    let ended = sets.take_while(|set| set.state != ChangeSetState::Applying);
-    Ok(Deployed {
-        latest: ended.filter(|set| set.keys > 0).last().map(|set| set.id),
-        hidden_until: listed.hidden_until,
-    })
+/// The keys whose values change sets have made since `to`. `None` if the cluster does not have all their plans.
+pub async fn deployed_since(
+    client: &Client,
+    sets: &[ChangeSet],
+    to: Timestamp,
+) -> ringmaster_client::Result<Option<PlannedKeys>> {
+    let is_later = |set: &&ChangeSet| set.keys > 0 && set.ended_at.is_none_or(|end| end > to);
+    let later: Vec<&ChangeSet> = sets.iter().filter(is_later).collect();
+    if !later.iter().all(|set| set.has_plan) {
+        return Ok(None);
+    }
+    match PlannedKeys::read(client, &later).await {
+        // the token may only read a shorter prefix
+        Err(error) if error.status() == Some(403) => Ok(None),
+        read => read.map(Some),
+    }
 }
 
 /// Changes no key.
@@ -92,26 +86,17 @@ pub async fn preview(
     plan: &File,
     observer: Observer,
 ) -> anyhow::Result<Preview> {
-    let mut out = BufWriter::new(plan);
     // without retries, so that a wrong endpoint fails at once
     let cluster_id = client.read(Node::status).await?.cluster.cluster_id;
     let patient = client.with_retry(Retry::new(PATIENCE).reporting(observer.notice));
-    let (prefix, deployed) = match &wanted.keys {
-        Keys::Prefix(prefix) => (
-            Some(prefix.clone()),
-            Some(deployed(&patient, prefix).await?),
-        ),
-        Keys::Key(_) => (None, None),
-    };
     let head = Head {
         cluster_id,
         to: wanted.to,
-        prefix,
-        deployed,
-        change_set: None,
-        out_of_order: false,
+        prefix: matches!(wanted.keys, Keys::Prefix(_)).then(|| wanted.keys.prefix().to_owned()),
+        deployed: wanted.deployed.clone(),
+        ..Head::default()
     };
-    Line::Revert(head).write(&mut out)?;
+    let mut writer = plan::Writer::new(plan, head)?;
     let (mut preview, mut query) = (
         Preview::default(),
         Step::query(wanted.keys.clone(), wanted.to),
@@ -133,7 +118,9 @@ pub async fn preview(
             let Some(planned) = planned else { continue };
             let (count, step) = match planned {
                 Planned::Restore(step) => (&mut preview.restore, Some(step)),
-                Planned::Delete(step) if wanted.deletes => (&mut preview.delete, Some(step)),
+                Planned::Delete(step) if wanted.deletes || wanted.deployed_keys.contains(&key) => {
+                    (&mut preview.delete, Some(step))
+                }
                 Planned::Delete(_) => (&mut preview.created, None),
                 Planned::Skip(why) => (preview.skipped.entry(why).or_default(), None),
                 _ => {
@@ -142,7 +129,7 @@ pub async fn preview(
                 }
             };
             count.add(&key);
-            step.map_or(Ok(()), |step| Line::Step(step).write(&mut out))?;
+            step.map_or(Ok(()), |step| writer.add(&Line::Step(step)))?;
         }
         meter(keys, None);
         query.after = page.next;
@@ -150,20 +137,15 @@ pub async fn preview(
             break;
         }
     }
-    Line::End(wanted.summary(&preview)).write(&mut out)?;
-    out.flush().context("cannot write the plan")?;
+    writer.finish(wanted.summary(&preview))?;
     Ok(preview)
 }
 
-fn next_batch(lines: &mut Lines) -> anyhow::Result<Vec<Step>> {
-    let (mut steps, bytes_max) = (Vec::new(), lines.bytes + BATCH_BYTES);
-    while steps.len() < BATCH_MAX
-        && lines.bytes < bytes_max
-        && let Some(Line::Step(step)) = lines.read()?
-    {
-        steps.push(step);
-    }
-    Ok(steps)
+fn steps_of(lines: Lines<'_>) -> impl Iterator<Item = anyhow::Result<Step>> {
+    lines.filter_map(|line| match line {
+        Ok(Line::Step(step)) => Some(Ok(step)),
+        other => other.err().map(Err),
+    })
 }
 
 /// Applies a plan with so many `steps`. That of a prefix becomes a change set.
@@ -185,14 +167,18 @@ pub async fn apply(
         ..BeginRequest::default()
     };
     let draft = Draft::begin(&cluster, &request, observer).await?;
-    let is_current = head.deployed == Some(deployed(cluster.patient(), &request.prefix).await?);
+    let is_current =
+        head.deployed == Some(Deployed::read(cluster.patient(), &request.prefix).await?);
     let applied = RefCell::new(Applied::default());
-    let batches = stream::try_unfold((lines, None::<String>), async |(mut lines, after)| {
-        let steps = next_batch(&mut lines)?;
-        let last = steps.last().map(|step| step.key().to_owned());
-        anyhow::Ok(last.is_some().then_some(((steps, after), (lines, last))))
-    });
-    let checks = batches.map_ok(|(steps, after)| {
+    let size = |step: &Step| {
+        (
+            1,
+            step.content().map_or(0, |content| content.stored_bytes()),
+        )
+    };
+    let mut last = None;
+    let checks = cut(stream::iter(steps_of(lines)), BATCH_BYTES, size).map_ok(|steps| {
+        let after = std::mem::replace(&mut last, steps.last().map(|step| step.key().to_owned()));
         writes_of(
             &cluster,
             &request.prefix,
@@ -222,68 +208,76 @@ async fn writes_of(
     is_current: bool,
     applied: &RefCell<Applied>,
 ) -> anyhow::Result<Vec<PlannedWrite>> {
-    let keys: Vec<String> = steps.iter().map(|step| step.key().to_owned()).collect();
-    let found = cluster.get(&keys).await?;
     let planned = cluster
         .patient()
-        .planned_writes(prefix, after.as_deref(), &steps)
+        .planned_writes(prefix, after.as_deref(), &steps);
+    let (writes, wanted): (Vec<_>, Vec<_>) = (planned.await?.into_iter())
+        .map(|(write, may_be_unchanged)| {
+            let (context, was_absent) = (write.context.clone(), false);
+            let wanted = pipeline::Wanted {
+                key: write.key.clone(),
+                target: Vec::from_iter(write.new.clone().map(change_sets::value)),
+                expected: if may_be_unchanged {
+                    Expected::Version {
+                        context,
+                        was_absent,
+                    }
+                } else {
+                    Expected::OneOf(Vec::new())
+                },
+            };
+            (write, wanted)
+        })
+        .unzip();
+    // no step has a deadline
+    let compared = cluster
+        .compare_batch(wanted, Clock::at(Timestamp::MIN))
         .await?;
-    let (mut writes, mut applied) = (Vec::new(), applied.borrow_mut());
-    for ((write, may_be_unchanged), found) in planned.into_iter().zip(found) {
-        let target = write.new.clone().map(change_sets::value);
-        let (is_done, context) = match found {
-            Found::Values(values, context) => (values == target.as_slice(), context),
-            Found::Nothing(context) => (target.is_none(), context),
-            Found::Unreadable(why) => bail!("cannot read {:?}: {why}", write.key),
-        };
-        if is_done {
-            applied.already += 1;
-        } else if may_be_unchanged && (is_current || context == write.context) {
-            ensure!(is_current, Outdated);
-            writes.push(write);
-        } else {
-            applied.changed.add(&write.key);
+    let (mut needed, mut applied) = (Vec::new(), applied.borrow_mut());
+    for (write, compared) in writes.into_iter().zip(compared) {
+        match compared?.verdict {
+            Verdict::Equal => applied.already += 1,
+            verdict if verdict.writes() && is_current => needed.push(write),
+            verdict if verdict.writes() => bail!(Outdated),
+            _ => applied.changed.add(&write.key),
         }
     }
-    Ok(writes)
+    Ok(needed)
 }
 
 /// For the plan of one key.
 async fn apply_each(
     client: &Client,
-    mut lines: Lines<'_>,
+    lines: Lines<'_>,
     observer: Observer,
 ) -> anyhow::Result<Applied> {
-    let (retry, mut applied) = (
-        Retry::new(PATIENCE).reporting(observer.notice),
-        Applied::default(),
-    );
-    while let Some(Line::Step(step)) = lines.read()? {
-        let reverted = revert(client, &step, &retry).await;
-        match reverted.with_context(|| format!("cannot revert {:?}", step.key()))? {
-            Reverted::Done if step.deletes() => applied.deleted += 1,
-            Reverted::Done => applied.restored += 1,
-            Reverted::Already => applied.already += 1,
-            _ => applied.changed.add(step.key()),
-        }
-    }
-    Ok(applied)
-}
-
-async fn revert(
-    client: &Client,
-    step: &Step,
-    retry: &Retry,
-) -> ringmaster_client::Result<Reverted> {
-    let (mut backoff, mut has_failed) = (retry.begin(), false);
-    loop {
-        match client.revert(step).await {
-            Err(error) if error.is_temporary() && !backoff.is_exhausted() => {
-                has_failed = true;
-                backoff.pause_after(error.why()).await;
+    let applied = &RefCell::new(Applied::default());
+    // each step comes with whether an attempt of it has failed, and so may have written the key
+    let round = |mut open: Vec<(Step, bool)>| async move {
+        let (step, has_failed) = open.remove(0);
+        let reverted = client.revert(&step).await;
+        let (mut applied, mut failure) = (applied.borrow_mut(), None);
+        match reverted {
+            Ok(Reverted::Already) if !has_failed => applied.already += 1,
+            Ok(Reverted::Done | Reverted::Already) if step.deletes() => applied.deleted += 1,
+            Ok(Reverted::Done | Reverted::Already) => applied.restored += 1,
+            Ok(_) => applied.changed.add(step.key()),
+            Err(error) => {
+                let key = step.key().to_owned();
+                failure = Some(Failure { key, error });
+                open.push((step, true));
             }
-            Ok(Reverted::Already) if has_failed => return Ok(Reverted::Done),
-            ended => return ended,
         }
-    }
+        Ok(Round { open, failure })
+    };
+    let steps = steps_of(lines).map(|step| Ok((step?, false)));
+    let retry = Retry::new(PATIENCE).reporting(observer.notice);
+    repeat(
+        &retry,
+        "revert",
+        steps.collect::<anyhow::Result<_>>()?,
+        round,
+    )
+    .await?;
+    Ok(applied.take())
 }

@@ -16,8 +16,9 @@ use tokio::task::{block_in_place, spawn_blocking};
 use super::{Folder, Refused, Wanted, files, placeholders::SUBMODULE_CURE};
 use crate::{
     archive::{Copier, Entry, Input, Value},
-    bulk::{Cluster, Connected, Extent, Observer, Page, is_lock, value_limit},
+    bulk::{Cluster, Connected, Extent, Observer, Page, value_limit},
     exclusions::Exclusions,
+    pipeline::is_lock,
 };
 
 #[derive(Debug, Clone)]

@@ -55,18 +55,21 @@ pub struct HistoryArgs {
     pub output: OutputArgs,
 }
 
-/// Undo a change set or a change, or put keys back as they were at some time.
+/// Undo a deploy or a change, or put keys back as they were at some time.
 ///
-/// With --change-set, it undoes exactly that `sync` or `revert`, and a second run changes nothing. With only --prefix,
-/// it undoes the latest `sync` of those keys; with only a key, its latest change. A TIME is an age such as 10m, a local
-/// time such as 14:07, a time with its offset such as 15:07:31+01:00, or a time that `history` prints.
+/// With --change-set, it undoes that `sync` or `revert`, which must be the latest. With --after, it undoes all later
+/// ones. With only --prefix, it shows the latest deploys and the command for each; with only a key, the undo of its
+/// latest change. A TIME is an age such as 10m, a local time such as 14:07, a time with its offset such as
+/// 15:07:31+01:00, or a time that `history` prints.
 ///
-/// It shows its plan, and changes keys only with --yes or --apply. The revert of a prefix happens wholly or not at all.
-/// A key that a client has changed since the change set, or since the preview, stays as it is.
+/// It shows its plan, and changes keys only with --yes or --apply. --yes needs a name, an ID or a fixed time, so that a
+/// retry changes nothing. If a client has edited a key of the deploy, it changes nothing, unless you choose --overwrite
+/// or --keep-edits.
 #[derive(Debug, Clone, Args)]
+#[command(group(clap::ArgGroup::new("named").args(["change_set", "after"])))]
 pub struct RevertArgs {
     /// The key
-    #[arg(required_unless_present_any = ["prefix", "apply", "change_set"])]
+    #[arg(required_unless_present_any = ["prefix", "apply", "change_set", "after"])]
     key: Option<String>,
     /// All keys that begin with this; '*' for all keys
     #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty, conflicts_with = "key")]
@@ -81,14 +84,24 @@ pub struct RevertArgs {
     #[arg(long, value_name = "NAME", value_parser = change_sets::name,
         conflicts_with_all = ["key", "before", "to", "client", "from", "until", "delete", "incomplete"])]
     pub change_set: Option<String>,
+    /// Return to the change set with this name or ID: undo all later ones of its prefix, as one change
+    #[arg(long, value_name = "NAME", value_parser = change_sets::name,
+        conflicts_with_all = ["key", "before", "to", "client", "from", "until", "delete", "incomplete", "abort", "out_of_order"])]
+    pub after: Option<String>,
+    /// Also undo the keys that a client has edited since the deploy
+    #[arg(long, requires = "named", conflicts_with_all = ["keep_edits", "abort", "key", "before", "to", "client"])]
+    pub overwrite: bool,
+    /// Leave the keys that a client has edited since the deploy, and undo the others
+    #[arg(long, requires = "named", conflicts_with_all = ["abort", "key", "before", "to", "client"])]
+    pub keep_edits: bool,
     /// With --change-set: end it although it is not complete, and leave the keys as they are
     #[arg(long, requires = "change_set", conflicts_with_all = ["plan", "key", "before", "to", "client"])]
     pub abort: bool,
-    /// Undo the latest change set of the client with this token, name or address
+    /// Only the change sets of the client with this token, name or address
     #[arg(long, value_name = "NAME", conflicts_with_all = ["before", "to"])]
     pub client: Option<String>,
     /// Undo a change set although a later one of its prefix is in effect, and may rely on it
-    #[arg(long, conflicts_with_all = ["key", "before", "to", "from", "abort", "apply"])]
+    #[arg(long, requires = "change_set", conflicts_with_all = ["key", "before", "to", "from", "abort", "apply"])]
     pub out_of_order: bool,
     /// With --client: undo all its changes from this time on, also those outside change sets
     #[arg(long, value_name = "TIME", requires = "client", conflicts_with_all = ["before", "to"])]
@@ -96,17 +109,20 @@ pub struct RevertArgs {
     /// With --from: only the changes up to this time
     #[arg(long, value_name = "TIME", requires = "from", conflicts_with_all = ["before", "to"])]
     pub until: Option<Moment>,
-    /// With --before or --to: also delete the keys that had no value then
+    /// With --before or --to: also delete the keys that clients have created since then
     #[arg(long)]
     pub delete: bool,
     /// Continue although the history may lack changes since that time
     #[arg(long)]
     pub incomplete: bool,
+    /// Also print how the values change; they may be secrets
+    #[arg(long, conflicts_with_all = ["abort", "apply"])]
+    pub diff: bool,
     /// Save the plan in this file, which will hold the values [default: a temporary file]
     #[arg(long, value_name = "FILE", conflicts_with = "yes")]
     pub plan: Option<PathBuf>,
     /// Carry out the plan of a preview
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "prefix", "before", "to", "change_set", "abort", "client", "from", "until", "delete", "incomplete", "plan", "yes"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "prefix", "before", "to", "change_set", "after", "overwrite", "keep_edits", "abort", "client", "from", "until", "delete", "incomplete", "plan", "yes"])]
     pub apply: Option<PathBuf>,
     /// Make the plan, and carry it out at once
     #[arg(long)]

@@ -12,8 +12,8 @@ use crate::config::clusters::{self, NamedCluster};
 /// Make the keys with a prefix equal to the files of a directory, or to another prefix.
 ///
 /// It shows the plan, and changes keys only with --yes. An empty, unreadable or invalid source changes nothing.
-/// The changes are one change set: they happen wholly or not at all, and live maps and watches get them together.
-/// Locks are left alone, and an undo backup is written first.
+/// The changes are one change set, which live maps and watches get together, and which `revert` can undo.
+/// Locks are left alone. A key that a client writes during the run keeps that value, and the run exits with 1.
 ///
 /// The key of a file is the prefix and its relative path, without a final .json. Names that begin with a dot are
 /// skipped. A *.json file must be valid, and a *.bin file is stored as bytes. Any other file becomes JSON if it is
@@ -42,7 +42,7 @@ pub struct SyncArgs {
     /// '!NOTICE.md'; may be repeated
     #[arg(long, value_name = "PATTERN")]
     pub exclude: Vec<String>,
-    /// Also delete the keys that the source does not have
+    /// Also delete the keys that the source does not have; from files, not those with a TTL
     #[arg(long)]
     pub delete: bool,
     /// Name the change set, such as by the ID of the pipeline, so that `revert --change-set NAME` can undo it
@@ -54,9 +54,18 @@ pub struct SyncArgs {
     /// Only compare, and exit 5 if --yes would change a key; the token needs only to read
     #[arg(long, conflicts_with = "yes")]
     pub check: bool,
-    /// Where to put the undo backup, undo-TIME [default: ~/.local/state/ringmaster]
-    #[arg(long, value_name = "DIR", value_parser = paths::destination())]
+    /// Keep no plan with the replaced values, such as a leaked secret; the deploy cannot be undone then
+    #[arg(long)]
+    pub no_undo: bool,
+    /// Scripts for 0.10.0 pass it.
+    #[arg(long, hide = true, value_name = "DIR")]
     pub undo_dir: Option<PathBuf>,
+    /// For the dashboard: save the plan in this file.
+    #[arg(long, hide = true, value_name = "FILE", conflicts_with_all = ["yes", "check"])]
+    pub plan: Option<PathBuf>,
+    /// For the dashboard: apply the plan in this file, instead of comparing the source again.
+    #[arg(long, hide = true, value_name = "FILE", conflicts_with_all = ["yes", "check", "plan"])]
+    pub apply: Option<PathBuf>,
     /// Apply the plan; without this it is only shown
     #[arg(long)]
     pub yes: bool,
@@ -65,6 +74,10 @@ pub struct SyncArgs {
 }
 
 impl SyncArgs {
+    pub fn writes(&self) -> bool {
+        self.yes || self.apply.is_some()
+    }
+
     pub fn exclusions(&self) -> Result<Exclusions, String> {
         let prefixes = [&self.prefix].into_iter().chain(&self.from_prefix);
         let mut roots: Vec<&str> = prefixes.map(|prefix| &**prefix).collect();

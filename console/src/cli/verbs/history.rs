@@ -7,6 +7,7 @@ use ringmaster_client::{Client, history::Keys};
 use ringmaster_data::{
     bulk::cluster_time,
     history::{self, Change, Changes, Wanted, diff, has_effect, time_text},
+    live::WrittenSince,
 };
 use ringmaster_ops::{
     doctor::fix::connection_flags,
@@ -17,6 +18,7 @@ use ringmaster_shared::{
     folder::DELIMITERS,
     time::{Moment, TimeFormat},
 };
+use serde::Serialize;
 
 use crate::{
     cli::{
@@ -28,6 +30,14 @@ use crate::{
     exit::{self, Exit},
     output::{Output, report, to_stderr},
 };
+
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    found: &'a Changes,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    written_since: &'a [WrittenSince],
+}
 
 pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
     if args.purge {
@@ -66,7 +76,13 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         .into_iter()
         .filter(|table| !table.is_empty())
         .collect();
-    output.print(&found, tables.join(&String::new()))?;
+    let written = change_sets::written_since(client, &wanted, &found).await?;
+    let document = Document {
+        found: &found,
+        written_since: &written,
+    };
+    output.print(&document, tables.join(&String::new()))?;
+    change_sets::report_written(&written, &found.change_sets);
     if let Some(why) = &found.change_sets_error {
         report!("the change sets cannot be listed: {why}");
     }
@@ -142,19 +158,15 @@ fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted, times: &TimeFor
             Some(_) => "the last of these changes, and all later ones of its key",
             None => "the latest change",
         };
-        offer(
-            what,
-            &revert_command(client, change.undo_arguments(times), Some("--yes")),
-        );
+        // without --yes: pasted later, it would also undo what has followed
+        let command = revert_command(client, change.undo_arguments(times), None);
+        offer(&format!("to see the plan that undoes {what}:"), &command);
     }
-    change_sets::offer_undo(
-        client,
-        found.change_sets.iter().filter(|set| !set.is_revert),
-    );
+    change_sets::offer_undo(client, found.change_sets.iter().find(|set| set.is_live));
 }
 
 fn offer(what: &str, command: &str) {
-    report!("to undo {what} (without --yes, it only shows the plan):");
+    report!("{what}");
     to_stderr(format_args!("  {command}"));
 }
 

@@ -11,7 +11,8 @@ use ringmaster_data::{
     archive::{Backup, Choice, Input, is_in_future},
     backup::verify,
     bulk::{Cluster, Connected, Tally},
-    restore::{Mismatch, MismatchKind, Plan, Restore, Selection, undo},
+    pipeline::{Compared, Verdict},
+    restore::{Plan, Restore, Selection, undo},
 };
 use ringmaster_ops::{cluster::release::Unsupported, doctor::fix::connection_flags, format};
 use ringmaster_shared::id::ClusterId;
@@ -58,11 +59,11 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     if args.yes {
         apply(client, &restore, undo_dir.as_deref(), output).await?;
     } else if args.list {
-        let each = |Mismatch { kind, key, .. }: Mismatch| match kind {
-            MismatchKind::Missing => print_key("missing", key, output),
-            MismatchKind::Differs => print_key("differ", key, output),
-            MismatchKind::New => print_key("new", key, output),
-            MismatchKind::Locked => {}
+        let each = |Compared { verdict, key, .. }: &Compared| match verdict {
+            Verdict::Add => print_key("missing", key, output),
+            Verdict::Replace | Verdict::Unexpected => print_key("differ", key, output),
+            Verdict::Delete => print_key("new", key, output),
+            Verdict::Equal | Verdict::Locked => {}
         };
         let difference = restore.preview(each).await?;
         for key in &difference.left_alone.locks {
@@ -268,7 +269,7 @@ pub(super) fn report_undo(client: &Client, undo: &Path) {
     report!("{}", undo_advice(client, undo));
 }
 
-pub(super) fn undo_advice(client: &Client, undo: &Path) -> String {
+fn undo_advice(client: &Client, undo: &Path) -> String {
     let undo = format::shell_word(&undo.to_string_lossy());
     let endpoints = format::shell_word(&client.endpoints().join(","));
     let flags = connection_flags(Some(&endpoints), client.access()).join(" ");

@@ -1,23 +1,30 @@
 //! `ringmaster sync`: prints how a prefix differs from its source, and with `--yes` makes it equal.
 
-use std::path::Path;
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    path::Path,
+};
 
+use anyhow::Context;
 use ringmaster_client::Client;
 use ringmaster_data::{
-    bulk::{Cluster, Refused},
+    bulk::Cluster,
     change_sets::{self, Draft},
-    restore::undo,
+    live,
+    plan::{self, Deployed},
     sync::{Change, Folder, Source, Summary, Syncer, Wanted},
 };
 use ringmaster_ops::{
     collect::connect,
     format::{self, count, key_line},
 };
+use ringmaster_shared::api::change_sets::{BeginRequest, ChangeSet};
 use serde_json::json;
 
 use super::{
     history::undo_command,
-    restore::{named, report_locks, report_refused, undo_advice},
+    restore::{named, report_locks, report_refused},
 };
 use crate::{
     cli::{
@@ -36,28 +43,28 @@ pub async fn run(client: &Client, common: &Common, args: &SyncArgs) -> Result<Ex
         delete: args.delete,
         only_compares: args.check,
     };
+    let request = wanted.folder.request(args.change_set.clone(), args.no_undo);
+    if let Some(path) = &args.apply {
+        let applied = apply_plan(client, &request, path, args).await;
+        drop(fs::remove_file(path));
+        return applied.map_err(CliError::of_bulk);
+    }
+    if args.undo_dir.is_some() {
+        report!(
+            "--undo-dir has no effect, because the cluster keeps the earlier values; remove it"
+        );
+    }
     let source = source(client, common, args)?;
     let work = async {
         let destination = Cluster::connect(client, notice).await?;
-        let mut draft = None;
+        let (cluster, mut draft) = (destination.cluster.clone(), None);
         if args.yes {
-            draft = Some(
-                wanted
-                    .folder
-                    .begin(&destination.cluster, args.change_set.clone(), OBSERVER)
-                    .await?,
-            );
+            draft = Some(Draft::begin(&cluster, &request, OBSERVER).await?);
         }
-        // also for a plan, which fails where the run would
-        let undo_dir =
-            (!args.check).then(|| undo::named_or_state_directory(args.undo_dir.as_deref()));
-        let undo_dir = undo_dir
-            .transpose()
-            .map_err(|why| Refused(format!("{why:#}")))?;
         let syncer = Syncer::new(destination, source, wanted, OBSERVER).await?;
-        match draft.zip(undo_dir) {
-            Some((draft, undo_dir)) => apply(client, &syncer, draft, &undo_dir, args).await,
-            None => plan(&syncer, args).await,
+        match draft {
+            Some(draft) => apply(client, &syncer, draft, args).await,
+            None => preview(cluster.patient(), &syncer, args).await,
         }
     };
     Box::pin(work).await.map_err(CliError::of_bulk)
@@ -79,13 +86,40 @@ fn source(client: &Client, common: &Common, args: &SyncArgs) -> Result<Source> {
     })
 }
 
-async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
-    let plan = syncer
-        .plan(|change| print_change(change, args.diff, args.output.output))
-        .await?;
+async fn preview(client: &Client, syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
+    let listed = change_sets::list(client, &args.prefix, None).await?;
+    // a check runs often, and replaces nothing
+    let sets = if args.check {
+        &[]
+    } else {
+        &listed.change_sets[..]
+    };
+    let written = live::written_since(client, &args.prefix, sets).await?;
+    let (file, mut edits) = (
+        args.plan.as_ref().map(File::create).transpose()?,
+        BTreeSet::new(),
+    );
+    let each = |change: Change| {
+        let is_edit = written.iter().any(|since| since.keys.contains(change.key));
+        edits.extend(is_edit.then(|| change.key.to_owned()));
+        print_change(change, args.diff, args.output.output);
+    };
+    let file = file.as_ref().map(|file| (file, Deployed::of(&listed)));
+    let plan = syncer.preview(file, each).await?;
     match args.output.output {
         Output::Table => print_lines([format!("equal    {}", count(plan.equal))]),
-        Output::Json => print_text(&format!("{}\n", json!(plan))),
+        Output::Json => {
+            let mut document = json!(plan);
+            document["replaces_edits"] = json!(edits);
+            print_text(&format!("{document}\n"));
+        }
+    }
+    if !edits.is_empty() {
+        let keys = format::plural(edits.len(), "key");
+        report!(
+            "it replaces {keys} that clients have written since the live deploy: {}",
+            named(&edits)
+        );
     }
     report_left_alone(&plan, "it leaves");
     warn_of_expiring(&plan);
@@ -116,7 +150,6 @@ async fn apply(
     client: &Client,
     syncer: &Syncer,
     mut draft: Draft,
-    undo_dir: &Path,
     args: &SyncArgs,
 ) -> anyhow::Result<Exit> {
     let each = |change: Change| {
@@ -124,13 +157,41 @@ async fn apply(
             print_change(change, true, args.output.output);
         }
     };
-    let prepared = syncer.prepare(undo_dir, each).await?;
-    warn_of_expiring(&prepared.plan);
-    let undo = prepared.undo.as_ref().map(|undo| undo.path.clone());
-    if let Some(undo) = &undo {
-        draft.set_undo_advice(undo_advice(client, undo));
+    let file = tempfile::tempfile().context(plan::NO_ROOM)?;
+    let planned = syncer.prepare(&file, each).await?;
+    warn_of_expiring(&planned);
+    if planned.has_changes() && !args.no_undo {
+        draft.set_undo_advice(undo_advice(client, draft.set()));
     }
-    let (done, set) = prepared.apply(draft).await?;
+    let set = plan::commit(&file, draft).await?;
+    Ok(report_done(client, &planned.after(&set), &set, args))
+}
+
+async fn apply_plan(
+    client: &Client,
+    request: &BeginRequest,
+    path: &Path,
+    args: &SyncArgs,
+) -> anyhow::Result<Exit> {
+    let (file, connected) = (File::open(path)?, Cluster::connect(client, notice).await?);
+    plan::check(&file)?.0.ensure_for(connected.id.as_str())?;
+    let (Some(set), equal) = plan::apply(&connected.cluster, &file, request, OBSERVER).await?
+    else {
+        notice("there is nothing to do");
+        return Ok(exit::OK);
+    };
+    let done = Summary {
+        equal,
+        ..Summary::default()
+    };
+    Ok(report_done(client, &done.after(&set), &set, args))
+}
+
+fn undo_advice(client: &Client, set: &ChangeSet) -> String {
+    format!("to undo it: {}", undo_command(client, set))
+}
+
+fn report_done(client: &Client, done: &Summary, set: &ChangeSet, args: &SyncArgs) -> Exit {
     let mut counts = vec![
         ("added", done.added),
         ("equal", done.equal),
@@ -141,20 +202,19 @@ async fn apply(
     output.lines((counts.iter()).map(|(word, keys)| format!("{word:<10}{}", count(*keys))));
     if output == Output::Json {
         let mut document = json!(done);
-        document["undo"] = json!(undo.as_ref().map(|path| path.to_string_lossy()));
         document["change_set"] = json!(set.id);
         print_text(&format!("{document}\n"));
     }
-    report_left_alone(&done, "left");
+    report_left_alone(done, "left");
     report!(
         "{}: {}",
-        change_sets::title(&set),
-        change_sets::counts_text(&set)
+        change_sets::title(set),
+        change_sets::counts_text(set)
     );
     if set.has_plan {
-        report!("to undo it: {}", undo_command(client, &set));
+        report!("{}", undo_advice(client, set));
     }
-    Ok(exit::ok_if(done.is_complete()))
+    exit::ok_if(done.is_complete())
 }
 
 pub(super) fn print_change(change: Change, has_diff: bool, output: Output) {
@@ -190,6 +250,10 @@ fn report_left_alone(summary: &Summary, verb: &str) {
     if summary.expired > 0 {
         let keys = format::plural(summary.expired as usize, "key");
         report!("{verb} out {keys} whose deadline has passed");
+    }
+    if summary.spared > 0 {
+        let keys = format::plural(summary.spared as usize, "key");
+        report!("{verb} {keys} with a TTL alone, which no file can describe");
     }
     if !summary.blocked.is_empty() {
         let keys = named(&summary.blocked);

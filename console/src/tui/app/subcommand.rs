@@ -52,9 +52,11 @@ fn may_run(ctx: &Context, subcommand: &Subcommand) -> Result<(), String> {
 pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), String> {
     may_run(ctx, &planned)?;
     planned.asks_first = false;
-    planned
-        .arguments
-        .extend(planned.applies_after.take().map(|_| "--yes".to_owned()));
+    match (planned.applies_after.take(), &mut planned.plan_flag) {
+        (Some(_), Some(flag)) => *flag = "--apply",
+        (Some(_), None) => planned.arguments.push("--yes".to_owned()),
+        (None, _) => {}
+    }
     begin(ctx, planned)
 }
 
@@ -71,7 +73,7 @@ pub(super) fn ended(ctx: &mut Context, result: Result<bool, String>) {
         return;
     };
     output.has_succeeded = Some(result == Ok(true));
-    if output.subcommand.plan_flag.is_some() && output.confirmation().is_some() {
+    if output.subcommand.is_revert() && output.confirmation().is_some() {
         // its first line says what it undoes
         output.scroll.farthest();
     }
@@ -96,7 +98,7 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
             ctx.effects.push(Effect::Interrupt);
         }
         // it can be reverted itself, and overwrites no later change, so its plan is its confirmation
-        (Action::Enter, Some(_)) if output.subcommand.plan_flag.is_some() => {
+        (Action::Enter, Some(_)) if output.subcommand.is_revert() => {
             let applying = Subcommand {
                 plan_flag: Some("--apply"),
                 ..Subcommand::of(["revert"])
@@ -106,9 +108,15 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
         }
         (Action::Enter, Some(word)) => {
             let line = output.subcommand.arguments.join(" ");
-            let effects = vec![format!(
-                "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
-            )];
+            let effects = vec![match output.subcommand.plan_flag {
+                Some(_) => {
+                    "applies this plan, unless a deploy or a client has changed its keys since"
+                        .to_owned()
+                }
+                None => format!(
+                    "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
+                ),
+            }];
             let action = ConfirmAction::Subcommand(output.subcommand.clone());
             ctx.confirm = Some(Confirm::new(
                 action,

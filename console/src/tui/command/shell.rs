@@ -64,12 +64,15 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
         }
         return Ok(Command::Subcommand(Subcommand::revert(arguments)));
     }
-    let parsed = read(&arguments, |flag| !["yes", "check"].contains(&flag))?;
+    let parsed = read(&arguments, |flag| {
+        !["yes", "check", "plan", "apply"].contains(&flag)
+    })?;
     let only_writes_keys = matches!(parsed, BatchVerb::Sync(_));
     let asks = only_writes_keys || matches!(parsed, BatchVerb::Restore(args) if !args.list);
     Ok(Command::Subcommand(Subcommand {
         arguments,
         applies_after: asks.then(|| verb.to_owned()),
+        plan_flag: only_writes_keys.then_some("--plan"),
         only_writes_keys,
         ..Subcommand::default()
     }))

@@ -55,7 +55,7 @@ pub static SPECS: &[Spec] = &[
     spec(&["tokens"], [":tokens", "list the tokens, with their permissions and last use", "token list"], Follow::Nothing, Needs::Nothing),
     spec(&["locks", "unlock"], [":locks", "show or release locks", "list --locks"], Follow::Nothing, Needs::Nothing),
     spec(&["history"], [":history [KEY|FOLDER]", "show who changed keys, and undo it", "history"], Follow::Text, Needs::Nothing),
-    spec(&["revert"], [":revert KEY|--prefix P", "undo the latest change or sync, or all --before TIME", "revert"], Follow::Text, Needs::Write),
+    spec(&["revert"], [":revert KEY|--after NAME", "undo a change, a --change-set, or all later deploys", "revert"], Follow::Text, Needs::Write),
     spec(&["sync"], [":sync --prefix P --from-dir D", "make a prefix equal to files, or with --from-prefix to keys", "sync"], Follow::Text, Needs::Write),
     spec(&["backup"], [":backup DIR", "back up all keys into a directory", "backup"], Follow::Text, Needs::Nothing),
     spec(&["restore"], [":restore DIR", "restore the keys of a backup; shows the plan first", "restore"], Follow::Text, Needs::Operate),

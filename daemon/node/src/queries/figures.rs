@@ -17,7 +17,8 @@ use ringd_rpc::{
 use ringmaster_shared::{
     api::figures::{FiguresResponse, NodeFigures},
     id::NodeId,
-    topology::Topology,
+    quorum::spare_replicas,
+    topology::{RingMember, Topology},
 };
 use tokio::time::sleep;
 
@@ -43,6 +44,18 @@ pub async fn of_cluster(node: &Node) -> FiguresResponse {
         keys: ring.and_then(|ring| distinct_keys(&ring, &reports)),
         members: reports.into_iter().map(|(id, r)| (id, r.figures)).collect(),
     }
+}
+
+/// The bytes of new values that the cluster can take before some partition loses its write quorum. `None` if too few
+/// members have ever reported their free space.
+pub async fn room_for_values(node: &Node) -> Option<u64> {
+    let (reports, ring) = (reports(node).await, node.topology.current()?);
+    let room_of = |member: &RingMember| reports.get(&member.id)?.figures.transfer_room_bytes;
+    let mut rooms: Vec<u64> = ring.members.iter().filter_map(room_of).collect();
+    rooms.sort_unstable();
+    let (members, replicas) = (ring.members.len(), ring.replicas(0).len());
+    let room = rooms.get(spare_replicas(replicas))?;
+    Some(room.saturating_mul(members as u64) / replicas as u64)
 }
 
 /// The keys in each partition, of the members that answer.

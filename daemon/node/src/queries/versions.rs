@@ -113,18 +113,22 @@ async fn prepare(asking: (&SharedNode, &Running), prefix: &str) -> BTreeMap<Node
     }
 }
 
+/// `listed` are the keys of the page, if the journals shall not name them.
 pub async fn of_cluster(
     node: &SharedNode,
     running: &Running,
     keys: &Keys,
     page: Page,
+    listed: Option<Vec<Key>>,
     window: Window,
 ) -> History {
     let began_ms = unix_ms();
     let (asking, prefix) = ((node, running), keys.prefix().to_owned());
     let mut silent = prepare(asking, &prefix).await;
     let mut wanted = Vec::from_iter(Key::new(&prefix));
-    if let Keys::Prefix(_) = keys {
+    if let Some(listed) = listed {
+        wanted = listed;
+    } else if let Keys::Prefix(_) = keys {
         let question = Question::Changed(prefix.clone(), page.clone());
         let mut changed = Vec::new();
         for (id, report) in ask::<Changed>(asking, &silent, question, ANSWER_TIME).await {

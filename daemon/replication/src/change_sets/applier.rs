@@ -353,13 +353,13 @@ impl ChangeSets {
             }
         });
         let record = ending.await?;
-        self.mark_targets(record.clone().filter(Record::is_complete))
+        self.mark_targets(record.clone().filter(Record::is_applied))
             .await?;
         Ok(record)
     }
 
-    /// A revert marks its target, so that a retry of it changes nothing. If that is a revert too, its own target is in
-    /// effect again, and so on.
+    /// For nodes of 0.10.0, a revert marks its target. If that is a revert too, its own target is in effect again, and so
+    /// on.
     async fn mark_targets(&self, mut next: Option<Record>) -> Result<()> {
         while let Some(revert) = next
             && let Some(target) = &revert.reverts
@@ -390,7 +390,7 @@ impl ChangeSets {
     /// Without its name and prefix, because every token may read events.
     pub(super) fn report_end(&self, record: &Record) {
         let (id, counts) = (record.id(), &record.progress.counts);
-        let is_complete = record.is_complete();
+        let is_complete = record.is_applied();
         let (severity, outcome) = if is_complete {
             (Severity::Info, "was applied")
         } else {

@@ -1,6 +1,6 @@
 //! Deletes records and plans: those that [`retention`] does not keep, and those that an operator purges.
 //!
-//! Apart from the abort of an upload, it only deletes, so it also works while disks are full.
+//! It also works while disks are full.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -8,7 +8,7 @@ use ringmaster_shared::{
     api::{change_sets::ChangeSetState, versions::Keys},
     key::{HIDDEN_PREFIX, Key},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     ChangeSetError, ChangeSets, Result,
@@ -21,32 +21,47 @@ use crate::coordinator::ListRequest;
 /// One cleanup serves all change sets of this time.
 const DELAY: Duration = Duration::from_secs(10);
 
+/// A smaller budget for plans would help no disk.
+const BUDGET_MIN: u64 = 1 << 20;
+
 impl ChangeSets {
-    /// A node cleans up after the change sets that it has served.
+    /// A node cleans up after the change sets that it has served. While its disk is nearly full, it halves the budget for
+    /// plans each time.
     pub(super) async fn keep_clean(self) {
+        let mut budget = self.0.settings.plan_bytes;
         loop {
-            self.0.cleanup_wanted.notified().await;
-            sleep(DELAY).await;
-            if let Err(error) = self.clean_up().await {
+            let is_wanted = timeout(DELAY, self.0.cleanup_wanted.notified())
+                .await
+                .is_ok();
+            let is_full = self.ledger().context().replica.store.is_read_only();
+            let shrinks = is_full && budget > BUDGET_MIN;
+            if shrinks {
+                budget /= 2;
+            } else if !is_full {
+                budget = self.0.settings.plan_bytes;
+            }
+            if is_wanted {
+                sleep(DELAY).await;
+            } else if !shrinks {
+                continue;
+            }
+            if let Err(error) = self.clean_up(budget).await {
                 tracing::debug!(%error, "cannot delete old change sets; retrying");
                 self.0.cleanup_wanted.notify_one();
             }
         }
     }
 
-    pub(crate) async fn clean_up(&self) -> Result<()> {
+    pub(crate) async fn clean_up(&self, budget: u64) -> Result<()> {
         let ledger = self.ledger();
         // first, because a record is older than its plan
         let mut plans = self.stored_plans().await?;
         let (register, records) = ledger.records().await?;
-        let (bytes, now) = (
-            self.0.settings.bytes_per_prefix,
-            ledger.coordinator.time_to_show(),
-        );
+        let now = ledger.coordinator.time_to_show();
         let mut dropped = Vec::new();
         for (record, keep) in records
             .iter()
-            .zip(retention::verdicts(&records, &register, bytes, now))
+            .zip(retention::verdicts(&records, &register, budget, now))
         {
             match keep {
                 Keep::RecordAndPlan => drop(plans.remove(record.id())),
@@ -55,10 +70,11 @@ impl ChangeSets {
             }
         }
         plans.retain(|id| register.applying_with_id(id).is_none());
-        ledger.delete(&dropped).await?;
+        // first, because a plan vouches for the later records
         for id in plans {
             self.delete_plan(&id).await?;
         }
+        ledger.delete(&dropped).await?;
         self.delete_merged().await
     }
 

@@ -50,6 +50,12 @@ impl Line {
         self.write.key.as_str().len() + values.map(Value::len).sum::<usize>()
     }
 
+    /// What its write adds to a store.
+    pub fn new_bytes(&self) -> usize {
+        let new = self.write.new.as_ref();
+        new.map_or(0, |new| self.write.key.as_str().len() + new.len())
+    }
+
     /// Tombstone GC may have removed tombstones up to `collected` from some replicas, which changes the version of an
     /// absent key although no client has written it.
     pub fn verdict(&self, found: &Record, collected: Hlc, now_ms: u64) -> Verdict {

@@ -31,7 +31,11 @@ pub struct Record {
     pub(crate) keeps_plan: bool,
     pub(crate) is_revert: bool,
     pub(crate) reverts: Option<String>,
+    /// Only nodes of 0.10.0 read it, beside this one or after a rollback.
     pub(crate) reverted_by: Option<String>,
+    /// A node of 0.10.0 drops it when it edits the record. The revert then counts as a new state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) returns_to: Option<String>,
     pub(crate) progress: Progress,
     pub(crate) end: Option<End>,
 }
@@ -66,8 +70,14 @@ impl Record {
         &self.claim.id
     }
 
+    /// Whether none of its writes is in flight: each key is written or skipped.
     pub(crate) fn is_complete(&self) -> bool {
         self.end.as_ref().is_some_and(|end| end.is_complete)
+    }
+
+    /// Whether all its keys have got their values.
+    pub(crate) fn is_applied(&self) -> bool {
+        self.is_complete() && self.progress.counts.skipped == 0
     }
 
     pub(crate) fn plan_expires_at(&self) -> u64 {
@@ -95,6 +105,7 @@ impl Record {
     }
 
     /// The register must have been read before the record, because an end changes them in the other order.
+    /// Only a listing can tell whether it is live or reverted.
     pub(crate) fn shown(&self, register: &Register, has_plan: bool) -> ChangeSet {
         let applying = register.applying_with_id(self.id());
         let manifest = applying.map(|(_, commit)| &commit.manifest);
@@ -107,8 +118,7 @@ impl Record {
             state: match &self.end {
                 _ if applying.is_some() => ChangeSetState::Applying,
                 None => ChangeSetState::Uncommitted,
-                Some(_) if self.reverted_by.is_some() => ChangeSetState::Reverted,
-                Some(end) if end.is_complete => ChangeSetState::Applied,
+                Some(_) if self.is_applied() => ChangeSetState::Applied,
                 Some(_) => ChangeSetState::Incomplete,
             },
             began_at: timestamp_of_ms(self.began_at),
@@ -119,7 +129,10 @@ impl Record {
             counts: self.progress.counts.clone(),
             is_revert: self.is_revert,
             reverts: self.reverts.clone(),
-            reverted_by: self.reverted_by.clone(),
+            reverted_by: None,
+            returns_to: self.returns_to.clone(),
+            is_live: false,
+            is_hidden: false,
         }
     }
 }

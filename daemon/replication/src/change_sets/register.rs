@@ -8,10 +8,12 @@
 use ringd_base::failpoints::broken;
 use serde::{Deserialize, Serialize};
 
-use super::plan::Manifest;
+use super::{plan::Manifest, record::OPEN_FOR};
 
 /// The size of the entries of one scope that have ended, and of those that are being applied.
 const SCOPE_BYTES: usize = 8 * 1024;
+/// Entries that an open change set may follow stay exact up to this size, so that it meets only its true rivals.
+const RECENT_BYTES: usize = 64 * 1024;
 /// The size of an entry without its prefix.
 const ENTRY_BYTES: usize = 64;
 
@@ -72,7 +74,7 @@ pub fn overlap(one: &str, other: &str) -> bool {
     if broken("set-nested") {
         return one == other;
     }
-    one.starts_with(other) || other.starts_with(one)
+    ringmaster_shared::api::change_sets::overlap(one, other)
 }
 
 impl Entry {
@@ -219,14 +221,22 @@ impl Register {
             return;
         }
         bytes += ENTRY_BYTES + scope.len();
-        let mut number = 0;
+        let (mut number, recent) = (0, self.number.saturating_sub(OPEN_FOR.as_millis() as u64));
         self.entries.retain(|entry| {
-            let goes = bytes > SCOPE_BYTES && entry.scope() == scope && entry.applying().is_none();
+            let limit = if entry.number < recent {
+                SCOPE_BYTES
+            } else {
+                RECENT_BYTES
+            };
+            let goes = bytes > limit && entry.scope() == scope && entry.applying().is_none();
             if goes {
                 (bytes, number) = (bytes - entry.bytes(), entry.number);
             }
             !goes
         });
+        if number == 0 {
+            return;
+        }
         self.insert(Entry {
             number,
             prefix: scope.to_owned(),

@@ -4,11 +4,13 @@
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use ringd_base::{backoff::Backoff, failpoints::broken};
 use ringmaster_shared::{
     api::{
-        change_sets::{BeginRequest, ChangeSet, ChangeSetState, ChangeSetsQuery, PART_BYTES},
+        change_sets::{
+            BeginRequest, ChangeSet, ChangeSetState, ChangeSetsQuery, PART_BYTES, timeline,
+        },
         top::ClientId,
     },
     key::Key,
@@ -30,6 +32,10 @@ const WAITING: Backoff = Backoff::from_millis(2, 100);
 /// A commit waits this long for the end, and then reports the progress.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const PARTS_AT_ONCE: usize = 8;
+/// Asking all members for their free space would delay a smaller change set more than it protects it.
+const UNCHECKED_BYTES: u64 = 256 << 10;
+
+pub type Room = BoxFuture<'static, Option<u64>>;
 
 pub struct Beginning {
     pub request: BeginRequest,
@@ -46,6 +52,10 @@ fn busy() -> ChangeSetError {
 }
 
 impl ChangeSets {
+    fn lifetime(&self) -> Duration {
+        self.0.settings.max_age.max(LIFETIME_MIN)
+    }
+
     async fn idle_register(&self, prefix: &str, deadline: Instant) -> Result<Arc<Register>> {
         for retry in 0.. {
             let register = self.ledger().register().await?;
@@ -65,23 +75,16 @@ impl ChangeSets {
         let (ledger, request) = (self.ledger(), beginning.request);
         let deadline = Instant::now() + ledger.timeout / 2;
         let register = self.idle_register(&request.prefix, deadline).await?;
-        if let Some(target) = &request.reverts {
+        for target in request.reverts.iter().chain(&request.returns_to) {
             let target = ledger.record(target).await?;
             let target = target.filter(|target| target.prefix() == request.prefix);
-            let target = target.ok_or(Unknown)?;
-            if target.end.is_none() || (target.reverted_by.is_some() && !broken("set-revert-once"))
-            {
-                return Err(Refused(
-                    "that change set is uncommitted, or was reverted already".to_owned(),
-                ));
+            if target.ok_or(Unknown)?.end.is_none() {
+                return Err(Refused("that change set is uncommitted".to_owned()));
             }
         }
-        let journals = ledger.context().replica.store.journals();
         let now = ledger.coordinator.checked_time().await;
         let record = Record {
-            keeps_plan: request.name.is_some()
-                || request.reverts.is_some()
-                || journals.covering(&request.prefix).is_some(),
+            keeps_plan: !request.no_undo,
             claim: Claim {
                 id: format!(
                     "{:012x}",
@@ -94,9 +97,12 @@ impl ChangeSets {
             name: request.name,
             client: beginning.client,
             began_at: now,
-            expires_at: now + self.0.settings.max_age.max(LIFETIME_MIN).as_millis() as u64,
-            is_revert: request.is_revert || request.reverts.is_some(),
+            expires_at: now + self.lifetime().as_millis() as u64,
+            is_revert: request.is_revert
+                || request.reverts.is_some()
+                || request.returns_to.is_some(),
             reverts: request.reverts,
+            returns_to: request.returns_to,
             reverted_by: None,
             progress: Progress::default(),
             end: None,
@@ -120,10 +126,10 @@ impl ChangeSets {
             return Err(Refused("this change set has ended".to_owned()));
         }
         let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
-        let (mut writes, mut lines, mut bytes) = (writes.into_iter(), Vec::new(), 0);
+        let (mut left, mut lines, mut bytes) = (writes.iter().cloned(), Vec::new(), 0);
         let reading = self.ledger().read_each(&keys, |found| {
             let old = value_of(found).cloned();
-            lines.extend(writes.next().map(|write| Line { write, old }));
+            lines.extend(left.next().map(|write| Line { write, old }));
             bytes += lines.last().map_or(0, Line::bytes);
             bytes < PART_BYTES
         });
@@ -133,20 +139,23 @@ impl ChangeSets {
         }
         let stored = self.ledger().part(record.id(), part).await?;
         let is_repeated = |stored: &Vec<Line>| {
-            let stored_keys = stored.iter().map(|line| &line.write.key);
-            stored_keys.eq(keys.iter().take(stored.len()))
+            let stored_writes = stored.iter().map(|line| &line.write);
+            stored_writes.eq(writes.iter().take(stored.len()))
         };
         let stored = stored.filter(is_repeated);
-        let stored = stored.ok_or_else(|| Refused(format!("part {part} has other keys")))?;
+        let stored =
+            stored.ok_or_else(|| Refused(format!("part {part} has other keys or values")))?;
         Ok(stored.len())
     }
 
     /// Commits the plan, and waits a moment for its end. A repetition only waits, and takes over if nothing happens.
-    pub async fn commit(&self, record: Record, parts: u32) -> Result<ChangeSet> {
+    ///
+    /// `room` yields the bytes of values that the cluster's disks can still take, if that is known.
+    pub async fn commit(&self, record: Record, parts: u32, room: Room) -> Result<ChangeSet> {
         let (sets, id) = (self.clone(), record.id().to_owned());
         let steps_before = record.progress.steps;
         // a client that leaves must not keep this node from applying what it has committed
-        let committing = self.spawn(async move { sets.commit_once(&record, parts).await });
+        let committing = self.spawn(async move { sets.commit_once(&record, parts, room).await });
         committing.await.ok().flatten().ok_or_else(interrupted)??;
         let waiting = timeout(REPORT_AFTER, self.until_ended(&id)).await;
         waiting.unwrap_or(Ok(()))?;
@@ -158,7 +167,7 @@ impl ChangeSets {
                 self.0.cleanup_wanted.notify_one();
                 return Err(Refused(
                     "an overlapping change set has committed first, or a revert has aborted this one; no key was changed. \
-                     `ringmaster history` shows which; run this again if its source is the newer one"
+                     `ringmaster history` shows which; run this again if you still want it"
                         .to_owned(),
                 ));
             }
@@ -171,7 +180,7 @@ impl ChangeSets {
     }
 
     /// Afterwards the change set is committed, or never will be.
-    async fn commit_once(&self, record: &Record, parts: u32) -> Result<()> {
+    async fn commit_once(&self, record: &Record, parts: u32, room: Room) -> Result<()> {
         let (ledger, claim) = (self.ledger(), record.claim.clone());
         if record.end.is_some() || ledger.register().await?.standing(&claim) != Standing::Open {
             return Ok(());
@@ -179,7 +188,7 @@ impl ChangeSets {
         if parts == 0 {
             return self.end_empty(record).await;
         }
-        let checked = self.check_plan(record, parts).await;
+        let checked = self.check_plan(record, parts, room).await;
         let now = ledger.coordinator.time_to_show();
         let manifest = match checked {
             // an earlier request may be about to commit it, or may have ended it and deleted the plan
@@ -204,8 +213,9 @@ impl ChangeSets {
     }
 
     /// Checks the whole plan, and stores the list of its keys.
-    async fn check_plan(&self, record: &Record, parts: u32) -> Result<Manifest> {
+    async fn check_plan(&self, record: &Record, parts: u32, room: Room) -> Result<Manifest> {
         let (ledger, mut manifest, mut hashes) = (self.ledger(), Manifest::default(), Vec::new());
+        let mut new_bytes = 0;
         let reads = stream::iter(0..parts).map(|part| ledger.part(record.id(), part));
         let mut reads = pin!(reads.buffered(PARTS_AT_ONCE));
         while let Some(lines) = reads.try_next().await? {
@@ -213,6 +223,16 @@ impl ChangeSets {
             let lines = lines.ok_or_else(missing)?;
             manifest.add(&lines)?;
             hashes.extend(lines.iter().map(|line| PlanKeys::hash(&line.write.key)));
+            new_bytes += lines.iter().map(Line::new_bytes).sum::<usize>() as u64;
+        }
+        if new_bytes > UNCHECKED_BYTES
+            && let Some(room) = room.await.filter(|room| *room < new_bytes)
+        {
+            return Err(ChangeSetError::TooLarge(format!(
+                "its values need {} KiB, and the disks have room for {} KiB; free some space",
+                new_bytes >> 10,
+                room >> 10
+            )));
         }
         if record.age(ledger.coordinator.time_to_show()) > OPEN_FOR {
             return Err(Refused(
@@ -295,20 +315,33 @@ impl ChangeSets {
     pub async fn list(&self, query: &ChangeSetsQuery) -> Result<Vec<ChangeSet>> {
         let ledger = self.ledger();
         let (register, mut records) = ledger.records().await?;
-        records.retain(|record| {
-            let is_named = |name| Some(name) == record.name.as_ref() || name == record.id();
-            overlap(record.prefix(), &query.prefix) && query.name.as_ref().is_none_or(is_named)
-        });
+        let is_named = |id: &str, name: Option<&String>| {
+            let wanted = query.name.as_ref();
+            wanted.is_none_or(|wanted| Some(wanted) == name || wanted == id)
+        };
+        records.retain(|record| overlap(record.prefix(), &query.prefix));
+        let named = records.iter().filter(|r| is_named(r.id(), r.name.as_ref()));
+        let prefixes: HashSet<String> = named.map(|r| r.prefix().to_owned()).collect();
+        if query.name.is_some() {
+            // all that can have undone one of them
+            records.retain(|r| prefixes.iter().any(|own| own.starts_with(r.prefix())));
+        }
         if records.is_empty() {
             return Ok(Vec::new());
         }
         let plans = ledger.list(ledger.listing_of(PLAN_KEYS)).await?.keys;
         let plans: HashSet<Key> = plans.into_iter().collect();
+        let now = ledger.coordinator.time_to_show();
         let shown = |record: &Record| {
-            let has_plan = plans.contains(&ledger.key(PLAN_KEYS, record.id())?);
+            // after the lifetime was shortened, later records may have expired first
+            let has_plan = record.age(now) <= self.lifetime()
+                && plans.contains(&ledger.key(PLAN_KEYS, record.id())?);
             Ok(record.shown(&register, has_plan))
         };
-        records.iter().map(shown).collect()
+        let mut sets = records.iter().map(shown).collect::<Result<Vec<_>>>()?;
+        timeline::mark(&mut sets);
+        sets.retain(|set| is_named(&set.id, set.name.as_ref()));
+        Ok(sets)
     }
 
     /// Runs `read` while no change set writes keys with this prefix. Also returns a number for further reads that must

@@ -7,7 +7,7 @@ use ringd_topology::EpochGuard;
 use ringmaster_shared::{
     clock::{Hlc, MAX_DRIFT_MS},
     id::{Epoch, PartitionId},
-    key::Key,
+    key::{Key, is_bookkeeping},
     proposal::{Proposal, WriteBallot},
 };
 
@@ -81,6 +81,7 @@ impl LocalReplica {
     /// Refuses a proposal, or votes for it. The key must stay locked until the proposal is stored.
     pub(super) fn vote_locked(&self, key: &Key, proposal: &Proposal) -> Result<(), ReplicaRefusal> {
         if self.store.is_read_only()
+            && !is_bookkeeping(key.as_str())
             && rules::needs_space(proposal, self.promises.is_new(key, proposal.ballot))
         {
             return Err(refusal(RefusalCode::ReadOnly, READ_ONLY));

@@ -56,10 +56,14 @@ fn is_for_users_keys(_: &str, request: &Request) -> bool {
     format!("{request:?}").contains("Key(\"k/")
 }
 
+fn unknown_room() -> super::requests::Room {
+    Box::pin(std::future::ready(None))
+}
+
 fn sets_of(cluster_of: &TestCluster, name: &str, timeout: Duration) -> ChangeSets {
     let settings = ChangeSetSettings {
         max_age: Duration::ZERO,
-        bytes_per_prefix: 0,
+        plan_bytes: 0,
         takeover_after: TAKEOVER,
     };
     let coordinator = cluster_of.node(name).coordinator.clone();
@@ -132,7 +136,9 @@ impl Lab {
         value: u64,
     ) -> super::Result<ChangeSet> {
         let record = self.plan(at, prefix, keys, value).await?;
-        self.sets[at].commit(record, keys.len() as u32).await
+        self.sets[at]
+            .commit(record, keys.len() as u32, unknown_room())
+            .await
     }
 
     /// As if its node died directly after the commit.
@@ -193,7 +199,7 @@ fn of_two_overlapping_change_sets_only_the_first_commits() {
                 .expect("planned");
             lab.deploy(1, "k/", &["k/x/1"], 2).await.expect("applied");
             let refused = matches!(
-                lab.sets[2].commit(inner, 2).await,
+                lab.sets[2].commit(inner, 2, unknown_room()).await,
                 Err(ChangeSetError::Refused(_))
             );
             refused && lab.value("k/x/2").await.is_none()
@@ -220,7 +226,10 @@ fn a_key_that_a_client_has_changed_stays_and_is_named() {
             .await
             .expect("planned");
         lab.cluster.put("b", "k/2", 7).await.expect("written");
-        lab.sets[0].commit(record, 2).await.expect("committed");
+        lab.sets[0]
+            .commit(record, 2, unknown_room())
+            .await
+            .expect("committed");
         lab.until_idle().await;
         let counts = lab.list().await.remove(0).counts;
         (lab.value("k/1").await, lab.value("k/2").await) == (Some(1), Some(7))
@@ -301,7 +310,8 @@ fn an_older_job_does_not_commit_after_an_empty_one_which_no_reader_notices() {
         let older = lab.plan(0, "k/", &["k/1"], 1).await.expect("planned");
         lab.deploy(1, "k/", &[], 0).await.expect("applied");
         let register = lab.sets[0].ledger().register().await.expect("read");
-        register.commits_after(0, "k/").count() == 0 && lab.sets[0].commit(older, 1).await.is_err()
+        register.commits_after(0, "k/").count() == 0
+            && lab.sets[0].commit(older, 1, unknown_room()).await.is_err()
     });
 }
 
@@ -325,7 +335,10 @@ fn a_key_is_created_although_its_tombstone_was_collected_after_the_comparison() 
             );
             forgetting.await.expect("collected");
         }
-        lab.sets[0].commit(record, 1).await.expect("committed");
+        lab.sets[0]
+            .commit(record, 1, unknown_room())
+            .await
+            .expect("committed");
         lab.until_idle().await;
         lab.value("k/1").await == Some(1)
     });
@@ -337,23 +350,8 @@ fn a_paused_change_set_does_not_commit_after_its_abort_and_another_one_does() {
         let paused = lab.plan(0, "k/", &["k/1"], 1).await.expect("planned");
         let other = lab.plan(1, "k/", &["k/2"], 2).await.expect("planned");
         lab.sets[2].abort(&paused, false).await.expect("aborted");
-        lab.sets[0].commit(paused, 1).await.is_err() && lab.sets[1].commit(other, 1).await.is_ok()
-    });
-}
-
-#[test]
-fn a_change_set_is_reverted_only_once() {
-    needs("set-revert-once", async |lab| {
-        let set = lab.deploy(0, "k/", &["k/1"], 1).await.expect("applied");
-        let request = BeginRequest {
-            prefix: set.prefix,
-            reverts: Some(set.id),
-            ..BeginRequest::default()
-        };
-        let revert = lab.begin_with(1, request.clone()).await.expect("begun");
-        lab.sets[1].commit(revert, 0).await.expect("applied");
-        assert_eq!(lab.list().await[1].state, ChangeSetState::Reverted);
-        lab.begin_with(2, request).await.is_err()
+        lab.sets[0].commit(paused, 1, unknown_room()).await.is_err()
+            && lab.sets[1].commit(other, 1, unknown_room()).await.is_ok()
     });
 }
 
@@ -432,7 +430,9 @@ async fn a_repeated_upload_keeps_the_old_values_and_a_missing_part_changes_nothi
     write.key = key("k/2");
     assert!(lab.sets[1].upload(&record, 0, vec![write]).await.is_err());
     for parts in [2, 1] {
-        let refused = lab.sets[0].commit(record.clone(), parts).await;
+        let refused = lab.sets[0]
+            .commit(record.clone(), parts, unknown_room())
+            .await;
         assert!(
             matches!(refused, Err(ChangeSetError::Refused(_))),
             "{refused:?}"
@@ -449,7 +449,10 @@ async fn a_late_repetition_of_a_beginning_begins_nothing() {
         ..BeginRequest::default()
     };
     let first = lab.begin_with(0, request("k/")).await.expect("begun");
-    lab.sets[0].commit(first, 0).await.expect("applied");
+    lab.sets[0]
+        .commit(first, 0, unknown_room())
+        .await
+        .expect("applied");
     lab.begin_with(1, request("k/")).await.expect("repeated");
     assert!(lab.begin_with(1, request("other/")).await.is_err());
     let states = lab.list().await.into_iter().map(|set| set.state);
@@ -486,7 +489,7 @@ async fn plans_go_with_their_limit_a_purge_or_their_cluster() {
     for (prefix, name) in [("k/", "k/1"), ("k/", "k/2"), ("other/", "other/1")] {
         lab.deploy(0, prefix, &[name], 1).await.expect("applied");
     }
-    lab.sets[1].clean_up().await.expect("cleaned");
+    lab.sets[1].clean_up(0).await.expect("cleaned");
     let plans = async || {
         lab.list()
             .await

@@ -12,7 +12,7 @@ use std::{collections::HashMap, sync::Arc};
 use ringmaster_shared::{
     clock::Hlc,
     id::{NodeId, PartitionId},
-    key::Key,
+    key::{Key, is_bookkeeping},
     proposal::Proposal,
     version::Record,
 };
@@ -257,7 +257,9 @@ impl Batch {
     ) -> Result<(), StorageError> {
         let stored = || self.current(key, place).ok().flatten();
         let open = || self.core.proposal(key).ok().flatten();
-        self.must_have_space(|| read_only::accepts(record, origin, open(), stored))
+        self.must_have_space(|| {
+            is_bookkeeping(key.as_str()) || read_only::accepts(record, origin, open(), stored)
+        })
     }
 
     /// Fails if the store is read-only, unless it has space for deletes and this one is as urgent.

@@ -3,7 +3,7 @@
 //! The summary counts them like other keys, as all releases have stored it. So each start finds them anew.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     sync::atomic::{AtomicU64, Ordering},
 };
 
@@ -19,9 +19,27 @@ use crate::{Store, table::TableError};
 /// Of one partition.
 #[derive(Default)]
 pub(super) struct HiddenKeys {
-    hashes: Mutex<HashSet<u64>>,
-    /// Their number, for readers that must not wait for the disk.
+    /// Whether each has a deadline, by its hash.
+    hashes: Mutex<HashMap<u64, bool>>,
+    /// Their number, and that of those with a deadline, for readers that must not wait for the disk.
     count: AtomicU64,
+    expiring: AtomicU64,
+}
+
+impl HiddenKeys {
+    fn note(&self, hashes: &mut HashMap<u64, bool>, key: &Key, brief: Option<Brief>) {
+        let has_deadline = brief.and_then(Brief::deadline).is_some();
+        let is_present = brief.is_some_and(Brief::is_present);
+        if hashes.remove(&key.hash()) == Some(true) {
+            self.expiring.fetch_sub(1, Ordering::Relaxed);
+        }
+        if is_present {
+            hashes.insert(key.hash(), has_deadline);
+            self.expiring
+                .fetch_add(u64::from(has_deadline), Ordering::Relaxed);
+        }
+        self.count.store(hashes.len() as u64, Ordering::Relaxed);
+    }
 }
 
 impl Core {
@@ -31,13 +49,12 @@ impl Core {
             return;
         }
         let hidden = &self.hidden[usize::from(key.partition(self.partition_count))];
-        let mut hashes = hidden.hashes.lock();
-        if new.is_some_and(Brief::is_present) {
-            hashes.insert(key.hash());
-        } else {
-            hashes.remove(&key.hash());
-        }
-        hidden.count.store(hashes.len() as u64, Ordering::Relaxed);
+        hidden.note(&mut hidden.hashes.lock(), key, new);
+    }
+
+    pub(super) fn expiring_hidden_keys(&self) -> u64 {
+        let counts = self.hidden.iter().map(|hidden| &hidden.expiring);
+        counts.map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
     /// The keys with a value in each partition that clients can list.
@@ -55,11 +72,9 @@ impl Core {
         let mut hashes = hidden.hashes.lock();
         for row in self.table.records.rows(&prefix, None) {
             let row = row?;
-            if Brief::from(&row.meta).is_present() {
-                hashes.insert(split_item_key(row.key.as_ref())?.1.hash());
-            }
+            let key = split_item_key(row.key.as_ref())?.1;
+            hidden.note(&mut hashes, &key, Some(Brief::from(&row.meta)));
         }
-        hidden.count.store(hashes.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -42,6 +42,7 @@ async fn a_named_deploy_is_undone_exactly_and_once_without_history() {
     let before = site.run("ringmaster export config/").await;
     site.write("config/limits", "2");
     site.write("config/new", "2");
+    site.write("config/bytes", "2");
     site.deploy("4711", 2).await;
     site.run("ringmaster put config/limits 3").await;
 
@@ -50,15 +51,15 @@ async fn a_named_deploy_is_undone_exactly_and_once_without_history() {
         .await;
     for part in [
         "4711",
-        "applied",
-        "1 added, 2 replaced, 2 deleted",
+        "live",
+        "1 added, 3 replaced, 1 deleted",
         "replace  config/pool\n  - 1\n  + 2\n",
     ] {
         assert!(shown.contains(part), "{part}: {shown}");
     }
     let deployed = site.run(VALUES).await;
     let plan = site
-        .run("ringmaster revert --change-set 4711 --plan plan")
+        .run("ringmaster revert --change-set 4711 --keep-edits --plan plan")
         .await;
     assert!(
         plan.contains("skip 1 key: changed again since then\n  config/limits\n"),
@@ -81,10 +82,8 @@ async fn a_named_deploy_is_undone_exactly_and_once_without_history() {
     // the same values again, by another job
     site.deploy("4712", 2).await;
     let deployed = site.run(VALUES).await;
-    let again = site
-        .exits(0, "ringmaster revert --change-set 4711 --yes")
+    site.exits(4, "ringmaster revert --change-set 4711 --yes")
         .await;
-    assert!(again.err.contains("was reverted already"), "{again:?}");
     assert_eq!(site.run(VALUES).await, deployed);
     let sets = site.change_sets().await;
     let states: Vec<&Value> = sets.iter().map(|set| &set["state"]).collect();
@@ -99,14 +98,20 @@ async fn the_revert_of_an_empty_a_refused_or_a_paused_sync_spares_the_good_deplo
     site.deploy("good", 1).await;
     let good = site.run(VALUES).await;
     let revert = async |name: &str| {
-        for selection in [&format!("--change-set {name}"), "--prefix config/"].repeat(2) {
-            site.run(&format!("ringmaster revert {selection} --yes"))
+        for _ in 0..2 {
+            site.run(&format!("ringmaster revert --change-set {name} --yes"))
                 .await;
-            assert_eq!(site.run(VALUES).await, good, "{name}: {selection}");
+            assert_eq!(site.run(VALUES).await, good, "{name}");
         }
     };
     site.deploy("empty", 1).await;
     revert("empty").await;
+    let plan = "ringmaster revert --plan plan --change-set";
+    site.run(&format!(
+        "{plan} good; {plan} empty; ringmaster revert --apply plan"
+    ))
+    .await;
+    assert_eq!(site.run(VALUES).await, good, "an earlier plan was applied");
     site.write("config/broken.json", "{");
     site.exits(4, &format!("{DEPLOY} --change-set refused"))
         .await;
@@ -120,6 +125,11 @@ async fn the_revert_of_an_empty_a_refused_or_a_paused_sync_spares_the_good_deplo
     gate.open();
     assert_eq!(wait(paused).await.code, Some(4));
     assert_eq!(site.run(VALUES).await, good);
+    assert_eq!(
+        site.change_sets().await.len(),
+        1,
+        "only the deploy is listed"
+    );
     site.exits(4, "ringmaster revert --change-set unknown --yes")
         .await;
     site.exits(2, &format!("{DEPLOY} --change-set \"$UNSET\""))
@@ -142,7 +152,8 @@ async fn a_retried_job_uses_its_name_again() {
         .exits(4, "ringmaster revert --change-set job --yes")
         .await;
     for command in several.err.lines().skip(1) {
-        site.run(command).await;
+        site.run(&command.replace(" --endpoint", " --yes --endpoint"))
+            .await;
     }
     assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 }
@@ -158,7 +169,7 @@ async fn the_rollback_of_one_project_spares_the_deploy_of_another() {
     for (code, selection) in [
         (4, "--change-set 42"),
         (4, "--change-set 42 --abort"),
-        (4, "--prefix conf"),
+        (2, "--prefix conf"),
         (0, "--change-set 42 --prefix other/"),
     ] {
         site.exits(code, &format!("ringmaster revert {selection} --yes"))
@@ -185,43 +196,35 @@ async fn of_two_pipelines_with_nested_prefixes_only_one_commits() {
         outer.code == Some(4) && outer.err.contains("has committed first"),
         "{outer:?}"
     );
-    assert!(!outer.err.contains("to go back"), "{outer:?}");
+    assert!(!outer.err.contains("to undo it"), "{outer:?}");
     assert_eq!(site.run(VALUES).await, "config/web/a\t2\n");
 }
 
 #[tokio::test]
-async fn a_prefix_selects_its_latest_deploy_unless_a_write_follows_it() {
+async fn without_a_name_or_a_fixed_time_a_revert_only_prints_the_command() {
     let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
-    let revert = "ringmaster revert --prefix config/ --yes";
-    site.run("ringmaster put config/pool 0").await;
-    site.exits(4, revert).await;
     for pool in ["1", "2"] {
         site.write("config/pool", pool);
         site.run(DEPLOY).await;
     }
+    for line in [
+        "config/pool",
+        "--prefix config/ --to 0s",
+        "--prefix config/ --client ringmaster",
+    ] {
+        let refused = site
+            .exits(2, &format!("ringmaster revert {line} --yes"))
+            .await;
+        assert!(refused.err.contains("  ringmaster revert "), "{refused:?}");
+    }
+    let commands = site.run("ringmaster revert --prefix config/").await;
+    assert_eq!(site.run(VALUES).await, "config/pool\t2\n");
     for _ in 0..2 {
-        site.run(&format!("ringmaster lock config/lock -- {revert}"))
+        let undo = commands.lines().next().expect("a command");
+        site.run(&format!("ringmaster lock config/lock -- {undo}"))
             .await;
         assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
     }
-    site.run(DEPLOY).await;
-    site.cluster
-        .write(0, "config%2Fother", &json!(1), GENEROUS)
-        .await;
-    let refused = site.exits(4, revert).await;
-    assert_eq!(site.run(VALUES).await, "config/other\t1\nconfig/pool\t2\n");
-    site.exits(0, "ringmaster revert --prefix config/ --client ringmaster")
-        .await;
-    site.exits(4, "ringmaster revert --prefix config/p --client ringmaster")
-        .await;
-    for command in refused
-        .err
-        .lines()
-        .filter(|line| line.starts_with("  ringmaster revert"))
-    {
-        site.run(command).await;
-    }
-    assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 
     let deleted = site.exits(0, "ringmaster del --prefix config/ --yes").await;
     let (_, undo) = deleted.err.split_once("undoes this: ").expect("a command");
@@ -334,6 +337,12 @@ async fn key_counts_omit_hidden_keys_also_after_a_restart() {
     for _ in 0..2 {
         eventually("one key is counted", GENEROUS, async || {
             let figures: Value = site.cluster.api(0).get("/api/v1/figures").await?;
+            let expiring = site
+                .cluster
+                .api(0)
+                .metric_sum("ringd_storage_expiring_keys")
+                .await?;
+            same("the keys with a TTL", &expiring, &0.0)?;
             same("the keys", &figures["keys"], &json!(1))
         })
         .await;
@@ -343,15 +352,15 @@ async fn key_counts_omit_hidden_keys_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn the_values_of_an_unnamed_deploy_are_not_kept_without_history() {
+async fn no_undo_keeps_no_replaced_value() {
     let site = Site::start(1).await;
     site.write("config/pool", "1");
-    site.run(&format!("ringmaster put config/pool secret; {DEPLOY}"))
-        .await;
+    let line = format!("ringmaster put config/pool secret; {DEPLOY} --no-undo --change-set job");
+    assert!(!site.exits(0, &line).await.err.contains("to undo it"));
     let refused = site
-        .exits(4, "ringmaster revert --prefix config/ --yes")
+        .exits(4, "ringmaster revert --change-set job --yes")
         .await;
-    assert!(refused.err.contains("undo backup"), "{refused:?}");
+    assert!(refused.err.contains("--no-undo"), "{refused:?}");
     let part = format!(
         "/api/v1/change-sets/{}/parts/0",
         site.change_sets().await[0]["id"].as_str().expect("an ID")
@@ -534,4 +543,50 @@ async fn the_dashboard_lists_the_deploys_and_undoes_the_selected_one() {
     assert_eq!(values, "config/pool\t1\nconfig/web/port\t3\n");
     console.press("q");
     quits(&mut console);
+}
+
+#[tokio::test]
+async fn the_dashboard_applies_only_the_plan_of_a_sync_that_it_has_shown() {
+    let site = Site::start(1).await;
+    site.deploy("first", 1).await;
+    site.write("own/pool", "3");
+    let (all, own) = (endpoints(&site.cluster), site.dir.path().join("own"));
+    let mut console = open(&all);
+    console.wait_for("the cluster", LONG, |screen| is_well(screen, 1));
+    console.press(&format!(
+        ":sync --prefix config/ --delete --from-dir {}\r",
+        own.display()
+    ));
+    console.wait_for("the plan", LONG, |screen| screen.contains("apply it"));
+    site.write("config/feature", "1");
+    site.deploy("second", 1).await;
+    console.press("\r");
+    test_support::dashboard::types_what_is_asked(&mut console);
+    console.wait_for("the refusal", LONG, |screen| {
+        screen.contains("make a new plan")
+    });
+    assert_eq!(
+        site.run(VALUES).await,
+        "config/feature\t1\nconfig/pool\t1\n"
+    );
+}
+
+#[tokio::test]
+async fn a_repeated_upload_must_have_the_same_values() {
+    let site = Site::start(1).await;
+    let api = site.cluster.api(0);
+    let post = async |path: &str, body: Value| {
+        let path = format!("/api/v1/change-sets{path}");
+        api.send(Method::POST, &path, Some(&body))
+            .await
+            .expect("sent")
+    };
+    let set: Value = post("", json!({"prefix": "k"})).await.json().expect("JSON");
+    let part = format!("/{}/parts/0", set["id"].as_str().expect("an ID"));
+    let context = api.read("k").await.expect("sent").error().details["context"].take();
+    for (value, status) in [(1, 200), (1, 200), (2, 409)] {
+        let entries =
+            json!({"entries": [{"key": "k", "context": context, "new": {"value": value}}]});
+        assert_eq!(post(&part, entries).await.status, status);
+    }
 }

@@ -27,14 +27,15 @@ async fn excluded_files_are_not_read_and_excluded_keys_stay() {
     let manual = blocks_in(PAGE, "Exclude files")[0].trim();
     let sync = format!("{manual} --exclude docs --exclude local.json");
     let plan = site.exits(0, &sync).await;
-    let changes = "add      config/db\ndelete   config/old\ndelete   config/session\nequal    0\n";
+    let changes = "add      config/db\ndelete   config/old\nequal    0\n";
     assert_eq!(plan.out, changes);
     let done = site.exits(0, &format!("{sync} --yes")).await;
     for ended in [plan, done] {
-        let warning = "deletes 1 key with a TTL, such as config/session";
+        let warning = "1 key with a TTL alone";
         assert!(ended.err.contains(warning), "{ended:?}");
     }
     let kept = "config/README.md\t0\nconfig/app/local\t0\nconfig/db\t1\nconfig/docs/a\t0\nconfig/local\t0\n";
+    site.run("ringmaster del config/session").await;
     assert_eq!(site.run("ringmaster list --values").await, kept);
     for check in [sync.clone(), sync.replace("--delete", "")] {
         let ended = site.exits(0, &format!("{check} --check")).await;

@@ -60,23 +60,27 @@ async fn an_interrupted_sync_changes_all_keys_or_none() {
             "{first:?}"
         );
         assert_eq!(
-            first.err.contains("to go back"),
+            first.err.contains("to undo it"),
             state == "may have been committed",
             "{first:?}"
         );
         assert_eq!(export("to/").await, before, "{start} {passing}");
     }
-    let second = site.exits(0, SYNC).await;
-    assert_eq!(export("to/").await, export("from/").await);
-    site.undo(&second).await;
-    assert_eq!(export("to/").await, before);
-
     let back = "ringmaster sync --prefix from/ --from-prefix to/ --yes";
     let siblings = site.exits(4, back).await;
     assert!(
         siblings.err.contains("has siblings for \"from/twins\""),
         "{siblings:?}"
     );
+
+    let second = site.exits(0, SYNC).await;
+    assert_eq!(export("to/").await, export("from/").await);
+    site.undo(&second).await;
+    let winner = before.replace(
+        r#""siblings":[{"value":1},{"base64":"AP8="}]"#,
+        r#""value":1"#,
+    );
+    assert_eq!(export("to/").await, winner);
 }
 
 #[tokio::test]
@@ -101,6 +105,7 @@ async fn a_write_of_a_client_after_the_comparison_survives() {
     let message =
         "left 2 keys alone that clients changed after the comparison: to/added, to/replaced";
     assert!(ended.err.contains(message), "{ended:?}");
+    assert_eq!(site.change_sets().await[0]["state"], "incomplete");
     let values = "ringmaster list to/ --values";
     assert_eq!(site.run(values).await, "to/added\t2\nto/replaced\t2\n");
 

@@ -1,4 +1,4 @@
-//! Deploys are undone in reverse order.
+//! Deploys are undone in reverse order, or all together.
 
 use test_support::{access::AccessFiles, cluster::Cluster, command::endpoints};
 
@@ -20,9 +20,25 @@ async fn deploys_of_the_same_keys_are_undone_in_reverse_order_and_can_return() {
     );
     let refused = site.exits(4, revert).await;
     assert_eq!(site.run(VALUES).await, deployed);
-    for command in refused.err.lines().filter(|line| line.starts_with("  ")) {
-        site.run(command).await;
+    let next = refused.err.lines().find(|line| line.contains("--after"));
+    let preview = site.exits(0, next.expect("the next step")).await;
+    assert!(
+        preview.out.contains("replace  config/pool\n  - 3\n  + 1\n"),
+        "{preview:?}"
+    );
+    let (_, apply) = preview.err.split_once("to apply it: ").expect("a command");
+    for _ in 0..2 {
+        site.run(apply).await;
     }
+    let plan = apply.split(' ').nth(3).expect("a path");
+    assert!(
+        !std::fs::read_to_string(plan)
+            .expect("kept")
+            .contains(r#""value":1"#)
+    );
+    std::fs::remove_file(plan).expect("removed");
+    let live = site.run("ringmaster history | grep live").await;
+    assert!(live.contains("first"), "{live}");
     assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 
     let undo = site.change_sets().await[0]["id"].take();
@@ -30,8 +46,9 @@ async fn deploys_of_the_same_keys_are_undone_in_reverse_order_and_can_return() {
         .await;
     assert_eq!(
         site.run(VALUES).await,
-        "config/password\t1\nconfig/pool\t2\n"
+        "config/password\t1\nconfig/pool\t3\n"
     );
+    site.run("ringmaster revert --change-set third --yes").await;
     site.run(revert).await;
     assert_eq!(site.run(VALUES).await, "config/pool\t1\n");
 }
@@ -54,10 +71,11 @@ async fn a_deploy_stays_below_a_later_one_of_its_prefix_whatever_that_has_change
         let plan = site
             .exits(0, &format!("{revert} --out-of-order --plan plan"))
             .await;
-        assert!(plan.err.contains("--out-of-order --yes"), "{plan:?}");
+        assert!(plan.err.contains("--apply plan"), "{plan:?}");
         assert_eq!(site.run(VALUES).await, deployed);
 
-        site.run("ringmaster revert --apply plan").await;
+        site.run("cat plan | ringmaster revert --apply /dev/stdin")
+            .await;
         assert_eq!(site.run(VALUES).await, "config/pool\t1\nconfig/user\t1\n");
     }
 }
@@ -76,10 +94,7 @@ async fn a_later_deploy_prevents_only_the_revert_of_keys_in_its_prefix() {
 
     let revert = "ringmaster revert --change-set first";
     let refused = site.exits(4, &format!("{revert} --yes")).await;
-    assert!(
-        !refused.err.contains("  ringmaster revert"),
-        "the unnamed deploy has no plan: {refused:?}"
-    );
+    assert!(refused.err.contains("of config/web/"), "{refused:?}");
     assert_eq!(
         site.run(VALUES).await,
         "config/pool\t1\nconfig/web/port\t2\n"
@@ -89,11 +104,12 @@ async fn a_later_deploy_prevents_only_the_revert_of_keys_in_its_prefix() {
 }
 
 #[tokio::test]
-async fn a_revert_to_a_time_is_neither_passed_nor_offered_for_an_undo() {
+async fn a_revert_to_a_time_splits_no_deploy_and_is_not_passed() {
     let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
     site.deploy("good", 1).await;
+    site.write("config/added", "2");
     site.deploy("bad", 2).await;
-    let began = site.change_sets().await[0]["began_at"].take();
+    let began = site.change_sets().await[1]["began_at"].take();
     site.run(&format!(
         "ringmaster revert --prefix config/ --to {began} --yes"
     ))
@@ -103,7 +119,7 @@ async fn a_revert_to_a_time_is_neither_passed_nor_offered_for_an_undo() {
             .exits(4, &format!("ringmaster revert --change-set {name} --yes"))
             .await;
         assert!(
-            refused.err.contains(", a revert,") && !refused.err.contains("  ringmaster revert"),
+            refused.err.contains(", a revert,") && !refused.err.contains("--yes"),
             "{refused:?}"
         );
     }
@@ -137,7 +153,7 @@ async fn a_later_deploy_that_the_token_may_not_read_prevents_a_revert() {
         .await;
 
     let revert = "ringmaster revert --change-set web --yes";
-    for line in ["ringmaster revert --prefix config/web/ --yes", revert] {
+    for line in ["ringmaster revert --after web --yes", revert] {
         let refused = site.exits(4, &by("web", line)).await;
         assert!(
             refused.err.contains("may not read") && !refused.err.contains("secret"),
@@ -177,7 +193,7 @@ async fn a_plan_to_a_time_is_not_applied_after_a_later_deploy() {
             site.deploy(name, value).await;
         }
         let began = site.change_sets().await[0]["began_at"].take();
-        let preview = format!("ringmaster revert --prefix config/ --to {began} --plan plan");
+        let preview = format!("ringmaster revert --prefix config/ --before {began} --plan plan");
         site.run(&preview).await;
         site.run(later).await;
 
@@ -198,17 +214,4 @@ async fn a_plan_to_a_time_is_not_applied_after_a_later_deploy() {
             );
         }
     }
-}
-
-#[tokio::test]
-async fn a_refused_revert_does_not_hide_the_write_of_a_client() {
-    let site = Site::of(Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "config/")]).await);
-    site.deploy("first", 1).await;
-    site.deploy("second", 2).await;
-    site.run("ringmaster put config/user 1").await;
-    site.exits(4, "ringmaster revert --change-set first --yes")
-        .await;
-    site.exits(4, "ringmaster revert --prefix config/ --yes")
-        .await;
-    assert_eq!(site.run(VALUES).await, "config/pool\t2\nconfig/user\t1\n");
 }

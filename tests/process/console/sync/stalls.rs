@@ -82,6 +82,33 @@ async fn the_other_nodes_complete_a_deploy_whose_console_and_node_die_or_hang() 
     tokio::join!(complete(false), complete(true));
 }
 
+#[tokio::test]
+async fn a_stalled_deploy_refuses_an_import_and_is_aborted_on_full_disks() {
+    let (mut site, client) = Site::stalling(1).await;
+    site.half_deployed().await.kill().await.expect("killed");
+    let refused = site
+        .exits(1, "ringmaster import .import --overwrite --yes")
+        .await;
+    assert!(refused.err.contains("job has stalled"), "{refused:?}");
+
+    site.cluster.nodes[0].stop().await;
+    site.cluster.nodes[0].set_env("RINGD_STORAGE_MIN_FREE_BYTES", "1TiB");
+    site.cluster.run(0, &[]).await;
+    site.cluster.all_agree().await;
+    assert!(client.put("config/more", &1).await.is_err());
+    site.exits(
+        4,
+        &format!("{DEPLOY} --prefix other/").replace("--prefix config/ ", ""),
+    )
+    .await;
+    site.run("ringmaster revert --change-set job --abort --yes")
+        .await;
+    assert_eq!(
+        site.run("ringmaster list config/ --values | wc -l").await,
+        format!("{KEYS}\n")
+    );
+}
+
 /// `ending` is in the error of the `sync`, which waits for a minute.
 async fn stall_beside_a_registry(length: Duration, ending: &str) {
     let (site, client) = Site::stalling(1).await;

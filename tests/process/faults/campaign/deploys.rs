@@ -61,10 +61,7 @@ fn assert_whole<'a>(reader: &str, state: impl Iterator<Item = (&'a str, u64)>) {
 
 async fn pipeline(at: usize, all: &[String], rng: &RefCell<StdRng>, counts: &Counts) {
     let ((prefix, folders), dir) = (PIPELINES[at], tempfile::tempdir().expect("a directory"));
-    let (source, undo) = (
-        dir.path().join("source"),
-        format!("--undo-dir={}", dir.path().display()),
-    );
+    let source = dir.path().join("source");
     loop {
         let number: u32 = rng.borrow_mut().random();
         drop(fs::remove_dir_all(&source));
@@ -81,7 +78,7 @@ async fn pipeline(at: usize, all: &[String], rng: &RefCell<StdRng>, counts: &Cou
             format!("--from-dir={}", source.display()),
         );
         let sync = [
-            "sync", "--prefix", prefix, &from, &undo, "--delete", "--yes", &name,
+            "sync", "--prefix", prefix, &from, "--delete", "--yes", &name,
         ];
         let revert = ["revert", &name, "--yes"];
         for (line, counter) in [(&sync[..], &counts.deploys), (&revert, &counts.reverts)] {

@@ -171,11 +171,10 @@ async fn restore_due(tried: Option<Tried>, present: Value) -> (Tally, Vec<Value>
     let entry = entry(&json!({"key": "k", "value": "new", "expires_at": DEADLINE}));
     let mut saved = Saved::default();
     saved.add("k", "c");
-    let tried = tried.map(|tried| ("k".to_owned(), tried)).into_iter();
     let clock = Clock::at(DEADLINE.parse().expect("a time"));
     let (put, get) = (|_| json!([stored()]), move |_| present.clone());
     run(put, get, async |cluster| {
-        let restore = cluster.read_and_write(vec![entry], tried.collect(), &saved, clock);
+        let restore = cluster.read_and_write(vec![(entry, tried)], &saved, clock);
         restore.await
     })
     .await

@@ -1,27 +1,31 @@
-//! The revert of a change set, and the abort of one that has stalled.
+//! The revert of change sets by their names, and the abort of one that has stalled.
+
+use std::{fs::File, path::Path};
 
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_data::{
-    bulk::{Cluster, Connected, cluster_time},
-    change_sets::{self, NO_PLAN, counts_text, title},
-    history::{Change, authors_text, time_text},
+    bulk::{Clock, Cluster, cluster_time},
+    change_sets::{self, counts_text, title},
+    history::time_text,
+    plan::{self, Head, Summary},
     revert::{
         Applied, Preview,
-        change_set::{Overtaken, Undo},
+        change_set::{Edits, Prepared, Undo, request},
         choice::{self, Choice},
-        plan::{self, Summary},
-        selection::{Selected, Selector},
+        order::Scope,
+        selection::Selector,
     },
 };
-use ringmaster_ops::format::{self, key_line};
+use ringmaster_ops::format;
 use ringmaster_shared::{
     api::change_sets::{ChangeSet, ChangeSetState},
     time::TimeFormat,
 };
 
 use super::{
-    PlanFile,
+    PlanFile, apply_command, print_diff,
+    refusals::{self, description, unknown},
     report::{self, Document},
     report_only_a_plan,
 };
@@ -30,266 +34,185 @@ use crate::{
         args::{Common, RevertArgs},
         error::{CliError, Result},
         long_work::OBSERVER,
-        verbs::history::{of_reading, revert_command, undo_command},
+        verbs::history::{of_reading, undo_command},
     },
     exit::{self, Exit},
     output::{Output, notice, report},
 };
 
-pub async fn preview(
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    pub selector: Selector<'a>,
+    pub scope: Scope,
+    pub edits: Edits,
+    pub applies: bool,
+}
+
+pub async fn run(
     client: &Client,
-    selector: Selector<'_>,
+    request: Request<'_>,
     common: &Common,
     args: &RevertArgs,
 ) -> Result<Exit> {
     let (output, times) = (args.output.output, &args.output.output.times());
-    let Connected { cluster, id, .. } =
-        Cluster::connect(client, notice).await.map_err(of_reading)?;
-    let selected = selector
-        .select(cluster.patient(), false)
-        .await
-        .map_err(refused)?;
-    let (set, is_in_effect) = chosen(client, selector, selected, times)?;
-    if set.state == ChangeSetState::Applying {
-        return Err(CliError::refused(format!(
-            "{} is still being applied ({}); --yes waits for its end, and --abort ends one that has stalled",
-            title(&set),
-            counts_text(&set)
-        )));
+    let Request {
+        selector,
+        scope,
+        edits,
+        applies,
+    } = request;
+    let connected = Cluster::connect(client, notice).await.map_err(of_reading)?;
+    let choice = selector.select(
+        connected.cluster.patient(),
+        applies && scope != Scope::After,
+    );
+    let set = match choice.await.map_err(refused)? {
+        Choice::Changed(set) => set,
+        // a run that found nothing to change has confirmed a state too
+        Choice::Nothing(set) if scope == Scope::After && set.ended_at.is_some() => set,
+        Choice::Nothing(set) if scope != Scope::After => {
+            // an earlier plan must not stay in the named file
+            let plan = PlanFile::create(common, args)?;
+            plan::only_name(plan.file.as_file(), connected.id.as_str(), &set)?;
+            return nothing(&set, applies, plan.save(false)?.as_deref(), output);
+        }
+        other => return Err(refusals::of_choice(client, selector, scope, other, times)),
+    };
+    let now = cluster_time(client).await.map_err(of_reading)?;
+    let undo = Undo {
+        connected: &connected,
+        set: &set,
+        scope,
+        edits,
+        clock: Clock::at(now),
+        observer: OBSERVER,
+    };
+    let plan = PlanFile::create(common, args)?;
+    let file = plan.file.as_file();
+    let prepared = if applies {
+        undo.prepare(file).await
+    } else {
+        undo.preview(file).await
+    };
+    let prepared =
+        prepared.map_err(|error| refusals::of_undo(client, &set, request, error, times))?;
+    let preview = prepared.preview.clone();
+    output.lines(report::preview_lines(
+        heading(&set, scope, &prepared, now, times),
+        &preview,
+    ));
+    if args.diff {
+        print_diff(client, file, output).await?;
     }
-    let mut preview = Preview::default();
-    if is_in_effect {
-        let undo = undo(client, &cluster, &set, args.out_of_order).await?;
-        preview = undo
-            .preview()
-            .await
-            .map_err(|error| of_undo(client, &set, error, times))?;
-        output.lines(report::preview_lines(
-            heading(&set, undo.now, times),
-            &preview,
-        ));
+    if prepared.is_done && preview.steps() == 0 {
+        report!(
+            "{}",
+            match (scope, prepared.undone) {
+                (Scope::After, 0) =>
+                    "no later change set has changed keys, so there is nothing to undo; `ringmaster history --prefix` names the writes of clients",
+                _ => "that was reverted already, so there is nothing to undo",
+            }
+        );
     }
-    let file = PlanFile::create(common, args)?;
-    plan::write_for_change_set(file.file.as_file(), &id, &set, args.out_of_order)?;
-    let path = file.save(!common.dry_run && output == Output::Json && preview.steps() > 0)?;
-    output.json(&Document {
-        preview: Some(&preview),
-        change_set: Some(&set),
-        plan: path.as_deref(),
-        applied: None,
-    })?;
-    if preview.steps() > 0 {
-        let mut arguments = vec!["--change-set".to_owned(), set.id.clone()];
-        arguments.extend(args.out_of_order.then(|| "--out-of-order".to_owned()));
-        report_only_a_plan(&revert_command(client, arguments, Some("--yes")));
-    } else if is_in_effect {
-        report!("the plan changes no key");
-    }
-    Ok(exit::OK)
-}
-
-pub async fn apply(
-    client: &Client,
-    selector: Selector<'_>,
-    out_of_order: bool,
-    output: Output,
-) -> Result<Exit> {
-    let times = &output.times();
-    let cluster = Cluster::connect(client, notice)
-        .await
-        .map_err(of_reading)?
-        .cluster;
-    let selected = selector
-        .select(cluster.patient(), true)
-        .await
-        .map_err(refused)?;
-    let (set, is_in_effect) = chosen(client, selector, selected, times)?;
-    let (mut preview, mut applied) = (Preview::default(), Applied::default());
-    if is_in_effect {
-        let undo = undo(client, &cluster, &set, out_of_order).await?;
-        (preview, applied) = undo
-            .apply()
-            .await
-            .map_err(|error| of_undo(client, &set, error, times))?;
-        output.lines(report::preview_lines(
-            heading(&set, undo.now, times),
-            &preview,
-        ));
-    }
-    let document = Document {
+    let mut document = Document {
         preview: Some(&preview),
         change_set: Some(&set),
         ..Document::default()
     };
-    report::applied(&applied, Summary::default(), &document, output)
+    if applies {
+        let applied = prepared.apply(file).await.map_err(CliError::of_bulk)?;
+        return finish(&applied, &document, output);
+    }
+    // pasted later, the other commands could undo a deploy or an edit that this preview has not shown
+    let is_plain = scope != Scope::After && scope != Scope::OutOfOrder && edits != Edits::Overwrite;
+    let is_needed = preview.steps() > 0 && (output == Output::Json || !is_plain);
+    let path = plan.save(is_needed && !common.dry_run)?;
+    document.plan = path.as_deref();
+    output.json(&document)?;
+    match &path {
+        _ if preview.steps() == 0 => report!("the plan changes no key"),
+        _ if is_plain => report_only_a_plan(&refusals::command(
+            client,
+            &set.id,
+            scope,
+            edits,
+            Some("--yes"),
+        )),
+        Some(path) => report_only_a_plan(&apply_command(client, path)),
+        None => report!(
+            "this is only the plan, and --dry-run does not save it; without that flag, --yes applies it"
+        ),
+    }
+    Ok(exit::OK)
+}
+
+pub async fn apply_plan(client: &Client, plan: &File, head: &Head, output: Output) -> Result<Exit> {
+    let cluster = Cluster::connect(client, notice)
+        .await
+        .map_err(of_reading)?
+        .cluster;
+    let applied = plan::apply(&cluster, plan, &request(head), OBSERVER).await;
+    let (set, already) = applied.map_err(CliError::of_bulk)?;
+    let mut applied = Applied {
+        already,
+        ..Applied::default()
+    };
+    if let Some(set) = set {
+        applied.add_result(set);
+    }
+    finish(&applied, &Document::default(), output)
+}
+
+fn finish(applied: &Applied, document: &Document, output: Output) -> Result<Exit> {
+    let result = report::applied(applied, Summary::default(), document, output);
+    if applied.changed.is_empty() {
+        return result;
+    }
+    Err(CliError::failed(
+        "the revert is incomplete, because clients wrote keys while it ran; `ringmaster history --prefix` shows them",
+    ))
+}
+
+fn nothing(set: &ChangeSet, applies: bool, plan: Option<&Path>, output: Output) -> Result<Exit> {
+    let why = match set.state {
+        ChangeSetState::Uncommitted => "was not committed",
+        _ => "has changed no key",
+    };
+    let at = time_text(set.began_at, &output.times());
+    report!(
+        "{} from {at} {why}, so there is nothing to undo",
+        title(set)
+    );
+    let document = Document {
+        preview: Some(&Preview::default()),
+        change_set: Some(set),
+        plan,
+        ..Document::default()
+    };
+    if applies {
+        return finish(&Applied::default(), &document, output);
+    }
+    output.json(&document)?;
+    Ok(exit::OK)
 }
 
 fn refused(error: ringmaster_client::Error) -> CliError {
     CliError::of_bulk(change_sets::refusal(error))
 }
 
-fn of_undo(client: &Client, set: &ChangeSet, error: anyhow::Error, times: &TimeFormat) -> CliError {
-    let Some(overtaken) = error.downcast_ref::<Overtaken>() else {
-        return CliError::of_bulk(error);
-    };
-    let latest = match overtaken.later.first() {
-        Some(latest) => description(latest, times),
-        None => "one of a shorter prefix, which this token may not read".to_owned(),
-    };
-    let mut why = format!("{overtaken}: {latest}. Deploy the state that you want");
-    if !overtaken.has_changed {
-        why += ", or add --out-of-order if the deploys are independent";
-    }
-    // the undo of a revert would restore a deploy that was not wanted
-    let can_go_back = |set: &ChangeSet| set.has_plan && !set.is_revert;
-    if overtaken.hidden || !overtaken.later.iter().all(can_go_back) {
-        return CliError::refused(why);
-    }
-    let all = overtaken.later.iter().chain([set]);
-    CliError::Choose(
-        format!("{why}. Or undo these in this order:"),
-        all.map(|set| offer(client, set, times)).collect(),
-    )
-}
-
-fn offer(client: &Client, set: &ChangeSet, times: &TimeFormat) -> String {
-    format!(
-        "{}    # {}",
-        undo_command(client, set),
-        description(set, times)
-    )
-}
-
-fn description(set: &ChangeSet, times: &TimeFormat) -> String {
-    format!(
-        "{}{} of {} by {} at {}",
-        title(set),
-        if set.is_revert { ", a revert," } else { "" },
-        key_line(&set.prefix),
-        authors_text(std::slice::from_ref(&set.client)),
-        time_text(set.began_at, times)
-    )
-}
-
-async fn undo<'a>(
-    client: &Client,
-    cluster: &'a Cluster,
-    set: &'a ChangeSet,
-    out_of_order: bool,
-) -> Result<Undo<'a>> {
-    Ok(Undo {
-        cluster,
-        set,
-        now: cluster_time(client).await.map_err(of_reading)?,
-        out_of_order,
-        observer: OBSERVER,
-    })
-}
-
-fn heading(set: &ChangeSet, now: Timestamp, times: &TimeFormat) -> String {
-    format!(
-        "undo {} of {} by {} at {}, {} ago",
-        title(set),
-        format::shell_word(&set.prefix),
-        authors_text(std::slice::from_ref(&set.client)),
-        time_text(set.began_at, times),
-        format::age(format::between(set.began_at, now))
-    )
-}
-
-/// The change set, and whether there is something to undo. If not, it says why.
-fn chosen(
-    client: &Client,
-    selector: Selector,
-    selected: Selected,
+fn heading(
+    set: &ChangeSet,
+    scope: Scope,
+    prepared: &Prepared,
+    now: Timestamp,
     times: &TimeFormat,
-) -> Result<(ChangeSet, bool)> {
-    if let Some(later) = &selected.later {
-        return Err(ambiguity(client, &selected.choice, later, times));
-    }
-    match selected.choice {
-        Choice::Undo(set) => Ok((set, true)),
-        Choice::Nothing(set) => {
-            let why = match (&set.reverted_by, set.state) {
-                (Some(revert), _) => format!("was reverted already, by change set {revert}"),
-                (None, ChangeSetState::Uncommitted) => "was not committed".to_owned(),
-                (None, _) => "has changed no key".to_owned(),
-            };
-            let at = time_text(set.began_at, times);
-            report!(
-                "{} from {at} {why}, so there is nothing to undo",
-                title(&set)
-            );
-            Ok((set, false))
-        }
-        Choice::Unknown => Err(CliError::refused(unknown(selector))),
-        Choice::NoPlan(set) => Err(CliError::refused(format!(
-            "the cluster does not have the old values of {}: {NO_PLAN}. The undo backup of its sync has them",
-            title(&set)
-        ))),
-        Choice::OtherPrefix(set) => Err(CliError::Choose(
-            format!(
-                "{} has the prefix {:?}, not {:?}; if you mean it, undo it as a whole:",
-                title(&set),
-                set.prefix,
-                selector.prefix
-            ),
-            vec![offer(client, &set, times)],
-        )),
-        Choice::Prefixes(prefixes) => Err(which_prefix(&prefixes)),
-        Choice::Several(sets) => Err(CliError::Choose(
-            format!(
-                "{} change sets with this name have changed keys; undo those that you mean, the latest first:",
-                sets.len()
-            ),
-            sets.iter().map(|set| offer(client, set, times)).collect(),
-        )),
-    }
-}
-
-fn which_prefix(prefixes: &[String]) -> CliError {
-    let flag = |prefix: &String| format!("--prefix {}", format::shell_word(prefix));
-    CliError::Choose(
-        "change sets of several prefixes have this name; add one of these:".to_owned(),
-        prefixes.iter().map(flag).collect(),
-    )
-}
-
-fn unknown(selector: Selector) -> String {
-    match (selector.name, selector.client) {
-        (Some(name), _) if !selector.prefix.is_empty() => format!(
-            "no change set of the prefix {:?} has the name or ID {name:?}; `ringmaster history` lists them",
-            selector.prefix
-        ),
-        (Some(name), _) => format!(
-            "no change set that this token may read has the name or ID {name:?}; `ringmaster history` lists them"
-        ),
-        (None, client) => format!(
-            "no change set{} is known for these keys; with key history, --before TIME undoes all changes since a time",
-            client
-                .map(|name| format!(" by {name:?}"))
-                .unwrap_or_default()
-        ),
-    }
-}
-
-/// The operator may mean a write that is in no change set.
-fn ambiguity(client: &Client, choice: &Choice, later: &Change, times: &TimeFormat) -> CliError {
-    let (by, at) = (
-        authors_text(&later.version.clients),
-        time_text(later.version.at, times),
-    );
-    let why = format!(
-        "the latest change is in no change set: {by} has written {} at {at}. \
-         Add --before TIME to undo all changes since a time, or choose:",
-        key_line(&later.key)
-    );
-    let write = revert_command(client, later.undo_arguments(times), Some("--yes"));
-    let mut commands = vec![format!("{write}    # that write")];
-    if let Choice::Undo(set) | Choice::OtherPrefix(set) = choice {
-        commands.push(offer(client, set, times));
-    }
-    CliError::Choose(why, commands)
+) -> String {
+    let later = match scope {
+        Scope::After => format!("{} after ", format::plural(prepared.undone, "change set")),
+        _ => String::new(),
+    };
+    let ago = format::age(format::between(set.began_at, now));
+    format!("undo {later}{}, {ago} ago", description(set, times))
 }
 
 /// Ends the change sets of this name that are being applied, and keeps its uncommitted ones from committing.
@@ -298,8 +221,15 @@ pub async fn abort(client: &Client, selector: Selector<'_>, args: &RevertArgs) -
     if sets.is_empty() {
         return Err(CliError::refused(unknown(selector)));
     }
-    if let Some(Choice::Prefixes(prefixes)) = choice::several_prefixes(&sets) {
-        return Err(which_prefix(&prefixes));
+    if let Some(other) = choice::other_prefix(&sets, selector.prefix) {
+        let times = &args.output.output.times();
+        return Err(refusals::of_choice(
+            client,
+            selector,
+            Scope::Latest,
+            other,
+            times,
+        ));
     }
     sets.retain(|set| {
         matches!(

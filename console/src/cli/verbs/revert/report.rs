@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use ringmaster_client::history::Skip;
-use ringmaster_data::revert::{Applied, Count, Preview, plan::Summary};
+use ringmaster_data::{
+    plan::Summary,
+    revert::{Applied, Count, Preview},
+};
 use ringmaster_ops::format::{self, key_line};
 use ringmaster_shared::api::change_sets::ChangeSet;
 use serde::Serialize;
@@ -49,6 +52,9 @@ pub fn preview_lines(heading: String, preview: &Preview) -> Vec<String> {
     lines.extend(group(&preview.restore, |keys| format!("restore {keys}")));
     lines.extend(group(&preview.delete, |keys| {
         format!("delete {keys} that had no value then")
+    }));
+    lines.extend(group(&preview.overwritten, |keys| {
+        format!("of these, overwrite the edits of {keys}")
     }));
     lines.extend(group(&preview.created, |keys| {
         format!("keep {keys} that had no value then; --delete deletes those")

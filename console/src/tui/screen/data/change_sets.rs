@@ -96,6 +96,13 @@ impl SetList {
         self.shown = None;
     }
 
+    /// The arguments of `revert` that undo the latest live change set.
+    pub fn undo_live_arguments(&self) -> Result<Vec<String>, String> {
+        let live = self.sets.iter().find(|set| set.is_live);
+        let live = live.ok_or("no deploy of these keys is live")?;
+        Ok(vec!["--change-set".to_owned(), live.id.clone()])
+    }
+
     /// The arguments of `revert` that undo the selected change set.
     pub fn undo_arguments(&self) -> Result<Vec<String>, String> {
         let set = self.set().ok_or("there is no change set to undo")?;

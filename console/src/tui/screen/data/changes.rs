@@ -3,7 +3,7 @@
 use ringmaster_client::history::Keys;
 use ringmaster_data::{
     diff::Mark,
-    history::{Change, Changes, Wanted, diff, revert_arguments},
+    history::{Change, Changes, Wanted, diff},
 };
 use ringmaster_shared::time::TimeFormat;
 
@@ -172,11 +172,11 @@ impl ChangeList {
         None
     }
 
-    /// The selected change set, the latest one of the folder, or the selected change with all later ones of its key.
+    /// The selected change set, the live one of the folder, or the selected change with all later ones of its key.
     fn revert(&self, ctx: &Context, is_of_folder: bool) -> Result<Command, String> {
         let arguments = match &self.keys {
             _ if self.shows_sets => self.sets.undo_arguments()?,
-            Keys::Prefix(_) if is_of_folder => revert_arguments(&self.keys, &[]),
+            Keys::Prefix(_) if is_of_folder => self.sets.undo_live_arguments()?,
             _ => self
                 .change()
                 .ok_or("there is no change to revert")?

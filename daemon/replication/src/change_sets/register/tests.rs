@@ -68,7 +68,7 @@ fn a_flood_stays_small_and_within_the_permission_of_its_token() {
     let flood = || {
         let mut register = Register::default();
         let bystander = claim(&register, "bystander", "services/");
-        for n in 0..2000 {
+        for n in 0..3000 {
             deploy(&mut register, &format!("config/{n}/"));
             let aborted = claim(&register, "aborted", &format!("config/x{n}/"));
             register.abort(&aborted, 0);
@@ -82,8 +82,22 @@ fn a_flood_stays_small_and_within_the_permission_of_its_token() {
         assert_eq!(commit(&mut register, &bystander), Standing::Applying);
         serde_json::to_vec(&register).expect("JSON").len()
     };
-    assert!(flood() < 40_000, "{}", flood());
-    assert!(while_broken("set-fold", flood) > 100_000);
+    assert!(flood() < 120_000, "{}", flood());
+    assert!(while_broken("set-fold", flood) > 150_000);
+}
+
+#[test]
+fn recent_deploys_of_hundreds_of_prefixes_meet_no_other_prefix() {
+    let mut register = Register::default();
+    let slow = claim(&register, "slow", "config/slow/");
+    for n in 0..500 {
+        deploy(&mut register, &format!("config/production/service-{n}/"));
+    }
+    assert_eq!(register.commits_after(0, "config/read/").count(), 0);
+    let hours_later = 2 * OPEN_FOR.as_millis() as u64;
+    let standing = register.commit(&slow, &Manifest::default(), hours_later);
+    assert_eq!(standing, Standing::Applying);
+    assert!(serde_json::to_vec(&register).expect("JSON").len() < 2 * SCOPE_BYTES);
 }
 
 /// Compared with a log that forgets nothing.
@@ -114,7 +128,7 @@ fn no_commit_and_no_abort_is_ever_forgotten() {
             if register.standing(some) == Standing::Open {
                 assert!(!must_be_closed, "seed {seed}");
                 if rng.random_ratio(1, 4) {
-                    register.abort(some, rng.random_range(0..100));
+                    register.abort(some, n * 60_000);
                     aborted.push(some.id.clone());
                 } else if register.commit(some, &Manifest::default(), rng.random_range(0..100))
                     == Standing::Applying

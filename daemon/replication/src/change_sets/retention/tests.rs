@@ -21,26 +21,28 @@ fn record(prefix: &str, keeps_plan: bool, bytes: Option<u64>) -> super::Record {
 }
 
 #[test]
-fn the_latest_plan_of_a_prefix_stays_and_earlier_ones_as_far_as_they_fit() {
-    let records = [
-        record("a/", true, Some(0)),
-        record("a/", false, Some(5)),
-        record("a/", true, Some(500)),
-        record("a/", true, Some(1)),
-        record("b/", true, Some(60)),
-        record("b/", true, Some(40)),
-        record("b/", true, Some(1)),
-    ];
-    let wanted = [
-        Record,
-        Record,
-        RecordAndPlan,
-        Record,
-        RecordAndPlan,
-        RecordAndPlan,
-        Record,
-    ];
+fn the_latest_plan_of_a_prefix_stays_and_earlier_ones_share_the_budget() {
+    let (records, wanted): (Vec<_>, Vec<_>) = [
+        (record("a/", true, Some(0)), Record),
+        (record("a/", false, Some(5)), Record),
+        (record("a/", true, Some(500)), RecordAndPlan),
+        (record("a/", true, Some(70)), RecordAndPlan),
+        (record("b/", true, Some(60)), RecordAndPlan),
+        (record("b/", true, Some(40)), Record),
+        (record("b/", true, Some(30)), RecordAndPlan),
+        (record("a/", true, Some(1)), Record),
+    ]
+    .into_iter()
+    .unzip();
     assert_eq!(verdicts(&records, &Register::default(), 100, 0), wanted);
+}
+
+#[test]
+fn no_plan_stays_behind_a_dropped_record_of_an_overlapping_prefix() {
+    let mut records = vec![record("a/web/", false, Some(1)); BARE_RECORDS_MAX + 1];
+    records.extend([record("a/", true, Some(1)), record("b/", true, Some(1))]);
+    let all = verdicts(&records, &Register::default(), 100, 0);
+    assert_eq!(all[BARE_RECORDS_MAX..], [Nothing, Record, RecordAndPlan]);
 }
 
 #[test]
@@ -68,6 +70,9 @@ fn empty_deploys_displace_no_plan_and_a_token_has_a_limit() {
     let mut empty = vec![record("a/", true, Some(0)); 6000];
     empty.push(record("a/", true, Some(9)));
     assert_eq!(kept(&empty), (BARE_RECORDS_MAX + 1, RecordAndPlan));
+    let idle = (0..6000).map(|n| record(&format!("a/{}/", n % 40), true, Some(0)));
+    let idle: Vec<_> = idle.chain([record("a/1/", true, Some(9))]).collect();
+    assert_eq!(kept(&idle), (RECORDS_PER_TOKEN_MAX + 1, RecordAndPlan));
     let flood: Vec<_> = (0..6000)
         .map(|n| record(&format!("a/{n}/"), true, Some(1)))
         .collect();
@@ -81,6 +86,6 @@ fn neither_empty_runs_nor_a_rollback_displace_a_deploy() {
     runs.push(record("a/", false, Some(9)));
     assert_eq!(last(&runs), Some(Record));
     let mut rollback = vec![record("a/", true, Some(45)); 3];
-    (rollback[0].reverts, rollback[1].reverted_by) = (Some("x".into()), Some("x".into()));
+    (rollback[0].is_revert, rollback[1].reverted_by) = (true, Some("x".into()));
     assert_eq!(last(&rollback), Some(RecordAndPlan));
 }

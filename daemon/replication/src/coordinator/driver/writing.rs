@@ -61,10 +61,10 @@ pub struct Locked {
 }
 
 impl Locked {
-    /// Whether it stores no value of its own.
+    /// Whether a full disk takes it, as it takes a delete.
     pub fn is_delete(&self) -> bool {
         let is_renewal = matches!(self.purpose, Purpose::Change(InPlace::Renewal { .. }));
-        !self.request.may_store_value() && !is_renewal
+        !self.request.needs_space() && !is_renewal
     }
 
     /// Whether it makes a new record that depends on the key's value.
@@ -149,7 +149,7 @@ impl Writes {
         if locked.iter().any(Locked::depends_on_value) {
             driver.end_before_tombstone_gc();
         }
-        if locked.iter().any(|w| w.request.may_store_value()) {
+        if locked.iter().any(|w| w.request.needs_space()) {
             driver.avoid_read_only();
         }
         let write = |(at, locked): (usize, Locked)| {

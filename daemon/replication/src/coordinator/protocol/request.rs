@@ -9,16 +9,17 @@ use ringmaster_shared::{
     api::{data::Consistency, top::ClientId},
     clock::Hlc,
     id::NodeId,
-    key::Key,
+    key::{Key, is_bookkeeping},
     quorum::{QuorumRequirement, ReplicaGroup},
     version::{Dot, Record, Sibling, Value, VersionVector},
 };
 
-pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
 use super::{
     readings::Time,
     update::{Chain, Evaluation, Scope},
 };
+
+pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
 
 #[derive(Debug, Clone)]
 pub struct WriteRequest {
@@ -143,6 +144,12 @@ impl WriteRequest {
             Condition::ChangedBy(chain) => chain.scope == Scope::Store,
             _ => self.value.is_some(),
         }
+    }
+
+    /// Whether a full disk refuses it.
+    pub fn needs_space(&self) -> bool {
+        let is_update = matches!(self.condition, Condition::ChangedBy(_));
+        self.may_store_value() && !(is_update && is_bookkeeping(self.key.as_str()))
     }
 
     /// Whether this is a delete whose client learns only that `base` had a value. That stays true if it follows a put

@@ -49,7 +49,9 @@ impl World {
             began_after: self.register.number,
         };
         assert_eq!(
-            self.register.commit(&claim, &Manifest::default(), 0),
+            // a day after the last one, so that the register forgets soon
+            self.register
+                .commit(&claim, &Manifest::default(), claim.began_after + 86_400_000),
             Standing::Applying
         );
         let line = |name: &&str| {

@@ -1,7 +1,7 @@
 //! The table of a folder's change sets, the latest first.
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
-use ringmaster_data::change_sets::{counts_text, label};
+use ringmaster_data::change_sets::{counts_text, label, state_text};
 use ringmaster_ops::format;
 use ringmaster_shared::api::change_sets::{ChangeSet, ChangeSetState};
 
@@ -56,7 +56,7 @@ pub fn draw(view: &View, list: &SetList, folder: &str, buf: &mut Buffer, area: R
         vec![
             Line::raw(view.time(set.began_at)),
             Line::raw(label(set, sets)),
-            Line::styled(format::word(&set.state), style),
+            Line::styled(state_text(set), style),
             Line::raw(counts_text(set)),
             Line::raw(format::printable(set.client.name())),
             Line::raw(short(

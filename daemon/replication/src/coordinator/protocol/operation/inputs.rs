@@ -25,10 +25,10 @@ impl WriteOperation {
         precedes_record && !(*takes_deletes && self.is_delete()) && !broken("read-only-query")
     }
 
-    /// Whether it stores no value of its own.
+    /// Whether a full disk takes it, as it takes a delete.
     pub fn is_delete(&self) -> bool {
         let is_renewal = matches!(self.change_in_place(), Some(InPlace::Renewal { .. }));
-        !self.request.may_store_value() && !is_renewal
+        !self.request.needs_space() && !is_renewal
     }
 
     pub fn on_response(&mut self, replica: &NodeId, response: ReplicaResponse) -> Step {

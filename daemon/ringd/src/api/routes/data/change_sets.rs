@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use ringd_base::time::{timestamp_of_ms, unix_ms};
-use ringd_node::{SharedNode, access::tokens::Need, usage::limits::Kind};
+use ringd_node::{SharedNode, access::tokens::Need, queries::figures, usage::limits::Kind};
 use ringd_replication::{
     change_sets::{Beginning, ChangeSetError, Line, Record, Write},
     coordinator::WriteRequest,
@@ -20,8 +20,8 @@ use ringmaster_shared::{
     api::{
         change_sets::{
             self, AbortRequest, BeginRequest, ChangeSet, ChangeSetState, ChangeSetsQuery,
-            ChangeSetsResponse, CommitRequest, KEYS_MAX, PartResponse, PlanEntry, PlannedValue,
-            PlannedWrite, UploadRequest, UploadResponse,
+            ChangeSetsResponse, CommitRequest, HiddenChangeSet, KEYS_MAX, PartResponse, PlanEntry,
+            PlannedValue, PlannedWrite, UploadRequest, UploadResponse,
         },
         data::{BATCH_MAX, LIST_PAGE_MAX},
         versions::ROWS_DEFAULT,
@@ -123,13 +123,22 @@ pub async fn list(
     let now = timestamp_of_ms(unix_ms());
     let hidden = change_sets.iter().filter(is_hidden);
     let hidden_until = hidden.map(|set| set.ended_at.unwrap_or(now)).max();
-    change_sets.retain(|set| may_read(permit, &set.prefix));
-    let more = change_sets.len() > limit;
-    change_sets.truncate(limit);
+    let (mut shown, mut hidden) = (Vec::new(), Vec::new());
+    for set in change_sets {
+        if may_read(permit, &set.prefix) {
+            shown.push(set);
+        } else if is_hidden(&&set) && shown.len() <= limit && (set.keys > 0 || set.is_revert) {
+            let (later, change_set) = (shown.len(), set.hidden());
+            hidden.push(HiddenChangeSet { later, change_set });
+        }
+    }
+    let more = shown.len() > limit;
+    shown.truncate(limit);
     Ok(Json(ChangeSetsResponse {
-        change_sets,
+        change_sets: shown,
         more,
         hidden_until,
+        hidden,
     }))
 }
 
@@ -154,6 +163,9 @@ pub async fn begin(
     }
     let name = request.name.as_deref().map(change_sets::name).transpose();
     name.map_err(|why| body::invalid(&why))?;
+    if request.reverts.is_some() && request.returns_to.is_some() {
+        return Err(body::invalid("give either reverts or returns_to"));
+    }
     login::check(permit, Need::Write(&request.prefix))?;
     let rights = permit.and_then(Permit::token).map(|token| &token.rights);
     let granted = rights.into_iter().flat_map(|rights| &rights.write);
@@ -318,7 +330,11 @@ pub async fn commit(
     let service = DataService::open_to_write(&node)?;
     let _slot = service.admission_slot()?;
     let record = own(&service, permit.as_deref(), &in_path(path)?).await?;
-    Ok(Json(service.change_sets().commit(record, parts).await?))
+    let asked = node.clone();
+    let room = Box::pin(async move { figures::room_for_values(&asked).await });
+    Ok(Json(
+        service.change_sets().commit(record, parts, room).await?,
+    ))
 }
 
 /// Makes sure that an uncommitted change set never commits. The response has its state afterwards.

@@ -13,7 +13,7 @@ use ringd_node::{
         found::{Found, Known, Window},
     },
 };
-use ringd_replication::coordinator::value_of;
+use ringd_replication::coordinator::{ListRequest, value_of};
 use ringmaster_shared::{
     api::versions::{
         ChangeKind, KeyHistory, KeyVersion, Keys, PastState, PurgeQuery, PurgeResponse,
@@ -67,6 +67,7 @@ fn check(keys: &Keys) -> ApiResult<()> {
            ("until" = Option<String>, Query, format = DateTime, description = "Only versions up to this time"),
            ("after" = Option<String>, Query, description = "`next` of the previous page"),
            ("latest" = Option<bool>, Query, description = "The keys that changed last, in place of a page in byte order"),
+           ("stored" = Option<bool>, Query, description = "With prefix: examine the keys that have a value, which needs no history"),
            ("limit" = Option<usize>, Query, description = "Keys in the page: 1 to 1000, 50 by default"),
            ("versions" = Option<usize>, Query, description = "Versions of each key: 1 to 1000, 50 by default"),
            ("values" = Option<bool>, Query, description = "With the values; needs the permission to write the keys")),
@@ -87,6 +88,11 @@ pub async fn versions(
         }
     };
     check(&keys)?;
+    if query.stored && (query.latest || matches!(keys, Keys::Key(_))) {
+        return Err(ApiError::bad_request(
+            "query string: stored needs prefix, and excludes latest",
+        ));
+    }
     let need = match &keys {
         Keys::Key(key) => Need::Read(key),
         Keys::Prefix(prefix) => Need::List(prefix),
@@ -109,7 +115,18 @@ pub async fn versions(
         rows: page_size(query.limit.or(Some(ROWS_DEFAULT)))?,
     };
     let (service, running, _slot) = (DataService::open(&node)?, running(&node)?, slot(&api)?);
-    let history = versions::of_cluster(&node, &running, &keys, page, window).await;
+    let (mut listed, mut listed_until) = (None, None);
+    if query.stored {
+        let request = ListRequest {
+            prefix: keys.prefix().to_owned(),
+            after: page.after.clone(),
+            limit: page.rows,
+            ..ListRequest::default()
+        };
+        let listing = service.list(&request).await?;
+        (listed, listed_until) = (Some(listing.keys), listing.after);
+    }
+    let history = versions::of_cluster(&node, &running, &keys, page, listed, window).await;
     let is_listed =
         |key: &&KeyFound| matches!(keys, Keys::Key(_)) || !key.found.versions.is_empty();
     let complete_since = history.coverage.complete_since;
@@ -117,7 +134,7 @@ pub async fn versions(
     let each = each.map(|key| key_history(&service, key, &window, complete_since));
     let response = VersionsResponse {
         keys: each.collect::<ApiResult<_>>()?,
-        next: history.next.map(|key| key.to_string()),
+        next: history.next.map(|key| key.to_string()).or(listed_until),
         coverage: history.coverage,
     };
     Ok(Json(response))
