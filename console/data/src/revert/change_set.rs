@@ -190,7 +190,7 @@ impl Undo<'_> {
     }
 }
 
-/// A node of 0.10.0 lists no hidden change set, but tells when the latest one ended. That one counts as a deploy.
+/// A node of 0.10.0 lists no hidden change set, but reports when the latest one ended. That one counts as a deploy.
 fn with_hidden_of_0_10_0(listed: ChangeSetsResponse) -> Vec<ChangeSet> {
     let mut sets = listed.change_sets;
     if let Some(end) = listed

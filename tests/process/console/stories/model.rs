@@ -163,6 +163,8 @@ impl Model {
             {
                 self.is_as_asked(asked, after)
             }
+            // a plan from key history skips the keys that clients have written since its preview
+            (Some(1), Asked::Apply(then)) if *then != self.keys => self.is_as_asked(asked, after),
             // batches meet a missing permission, or an input without keys, on their way
             (Some(1), Asked::Batches { values, .. })
                 if token == Token::Web || values.is_empty() =>
