@@ -167,6 +167,7 @@ fn write_keys(file: &Path, keys: u64, value_bytes: usize) -> anyhow::Result<()> 
 
 /// Runs a command to its end. Its answer is JSON.
 pub async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> anyhow::Result<Run> {
+    let errors = tempfile::NamedTempFile::new()?;
     let began = Instant::now();
     let mut child = Command::new(program)
         .args(args)
@@ -177,6 +178,7 @@ pub async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> a
             &target.addresses.join(","),
         ])
         .stdout(Stdio::piped())
+        .stderr(errors.reopen()?)
         .kill_on_drop(true)
         .spawn()?;
     let pid = child.id().context("it runs")?;
@@ -195,7 +197,8 @@ pub async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> a
     let ended = child.wait().await?;
     ensure!(
         ended.success(),
-        "{ended}: {}",
+        "{ended}: {}{}",
+        std::fs::read_to_string(&errors)?,
         String::from_utf8_lossy(&answer)
     );
     Ok(Run {
