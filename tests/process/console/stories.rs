@@ -168,9 +168,8 @@ impl Story {
                 ),
             ),
             76..79 => {
-                let ((dir, mut values), deletes) =
+                let ((dir, values), deletes) =
                     (self.one_of(&self.backups.clone())?, self.rng.random());
-                values.retain(|_, value| *value != Held::Lock);
                 let flag = if deletes { "--delete" } else { "" };
                 let line = format!("restore {dir} --prefix c/ --overwrite {flag} --yes");
                 (

@@ -91,6 +91,8 @@ pub struct Model {
     pub deploys: Vec<Deploy>,
     /// Something else has changed a key since the last of them.
     is_edited: bool,
+    /// The beginning of the latest revert that found nothing to write. It has undone its deploy all the same.
+    empty_revert: Option<String>,
 }
 
 fn changed<'a>(one: &'a Keys, other: &'a Keys) -> impl Iterator<Item = &'static str> + 'a {
@@ -126,6 +128,10 @@ impl Model {
         });
         let deploys: Vec<Deploy> = deploys.collect();
         self.deploys.extend(deploys);
+        let is_empty_revert =
+            |set: &&ChangeSet| set.is_revert && set.keys == 0 && set.ended_at.is_some();
+        let latest = sets.iter().find(is_empty_revert);
+        self.empty_revert = latest.map(|set| format!("{:.3}", set.began_at));
         self.keys = after;
     }
 
@@ -188,8 +194,10 @@ impl Model {
     fn is_as_asked(&self, asked: &Asked, after: &Keys) -> anyhow::Result<()> {
         let mut wanted = self.keys.clone();
         let mut mirror = |values: &Keys, goes: &dyn Fn(&str, Held) -> bool| {
-            wanted.retain(|name, held| *held == Held::Lock || !goes(name, *held));
-            let free = values.iter().filter(|(name, _)| !self.is_lock(name));
+            // a lock in the source leaves its key alone too
+            let stays = |name: &str| self.is_lock(name) || values.get(name) == Some(&Held::Lock);
+            wanted.retain(|name, held| stays(name) || !goes(name, *held));
+            let free = values.iter().filter(|(name, _)| !stays(name));
             wanted.extend(free.map(|(name, held)| (name.clone(), *held)));
         };
         match asked {
@@ -270,6 +278,7 @@ impl Model {
         let has_written = *after != self.keys;
         if has_written && !has("--after") && !has("--out-of-order") {
             let is_passed = later.iter().all(|deploy| !deploy.is_revert)
+                && self.empty_revert.as_ref() < Some(&target.began)
                 && later
                     .iter()
                     .any(|deploy| target.prefix.starts_with(&deploy.prefix));
