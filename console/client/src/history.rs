@@ -247,6 +247,12 @@ impl Step {
     pub fn deletes(&self) -> bool {
         self.target.is_none()
     }
+
+    /// Whether its key had no value at the preview.
+    #[doc(hidden)]
+    pub fn was_absent(&self) -> bool {
+        self.deleted_at.is_some()
+    }
 }
 
 impl Client {

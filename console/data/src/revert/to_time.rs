@@ -212,8 +212,9 @@ async fn writes_of(
         .patient()
         .planned_writes(prefix, after.as_deref(), &steps);
     let (writes, wanted): (Vec<_>, Vec<_>) = (planned.await?.into_iter())
-        .map(|(write, may_be_unchanged)| {
-            let (context, was_absent) = (write.context.clone(), false);
+        .zip(&steps)
+        .map(|((write, may_be_unchanged), step)| {
+            let (context, was_absent) = (write.context.clone(), step.was_absent());
             let wanted = pipeline::Wanted {
                 key: write.key.clone(),
                 target: Vec::from_iter(write.new.clone().map(change_sets::value)),
