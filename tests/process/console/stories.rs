@@ -22,6 +22,8 @@ const NAMES: [&str; 5] = ["c/a", "c/b", "c/d", "c/w/x", "c/w/y"];
 const STEPS: usize = 60;
 
 struct Story {
+    /// What a killed console has done depends on timing, so the seed alone does not repeat such a story.
+    kills_consoles: bool,
     stage: Stage,
     model: Model,
     rng: StdRng,
@@ -241,7 +243,7 @@ impl Story {
             Token::All
         };
         let is_whole = line.starts_with("sync") || line.starts_with("revert");
-        let kills = is_whole && self.rng.random_ratio(1, 10);
+        let kills = is_whole && self.rng.random_ratio(1, 10) && self.kills_consoles;
         let kill_after = kills.then(|| {
             self.stage
                 .usual_time
@@ -327,6 +329,7 @@ async fn play(time: Duration) -> BTreeMap<&'static str, [usize; 2]> {
     for seed in setting("RINGD_CAMPAIGN_SEED", 1).. {
         println!("story {seed}");
         let mut story = Story {
+            kills_consoles: !time.is_zero(),
             stage: Stage::start().await,
             model: Model::default(),
             rng: StdRng::seed_from_u64(seed),
