@@ -149,7 +149,7 @@ async fn readable(client: &Client, set: &ChangeSet) -> anyhow::Result<Option<Pla
     }
 }
 
-/// A revert brings back the edits that its deploy had replaced. These keys differ from what the `earlier` plans left.
+/// A revert restores the edits that its deploy had replaced. These keys differ from what the `earlier` plans left.
 async fn edited_among(
     client: &Client,
     mut keys: BTreeSet<String>,

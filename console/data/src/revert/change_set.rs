@@ -21,7 +21,7 @@ use crate::{
     plan::{self, Deployed, Head, Line, Summary},
 };
 
-/// What becomes of a key that has neither the value to undo nor the old one. None of them touches a held lock.
+/// The outcome for a key that has neither the value to undo nor the old one. None of them touches a held lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Edits {
     Refuse,
